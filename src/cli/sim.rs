@@ -9,7 +9,7 @@ use fogfun_cluster::members::MEMBERS_MAX;
 use fogfun_core::compute::ComputeMode;
 use fogfun_host::operator::admin::to_line;
 use fogfun_sim::hunt::{self, ShrunkCase};
-use fogfun_sim::simulation::sabotage::PlantedBug;
+use fogfun_sim::simulation::planted_mistakes::PlantedMistake;
 use fogfun_sim::swarm::Trouble;
 use fogfun_sim::workload::{PassedRun, SimulationCase, Workload};
 use serde::Serialize;
@@ -86,7 +86,7 @@ struct CaseGenerator {
     workloads: Vec<Workload>,
     records: Option<u64>,
     without: BTreeSet<Trouble>,
-    sabotage: PlantedBug,
+    mistake: PlantedMistake,
 }
 
 impl CaseGenerator {
@@ -111,10 +111,10 @@ impl CaseGenerator {
             })
             .collect::<Result<_, _>>()?;
 
-        let sabotage = match &arguments.plant {
-            None => PlantedBug::None,
-            Some(name) => PlantedBug::named(name).ok_or_else(|| {
-                usage("mistake", name, PlantedBug::NAMED.iter().map(|(name, _)| *name).collect())
+        let mistake = match &arguments.plant {
+            None => PlantedMistake::None,
+            Some(name) => PlantedMistake::named(name).ok_or_else(|| {
+                usage("mistake", name, PlantedMistake::NAMED.iter().map(|(name, _)| *name).collect())
             })?,
         };
 
@@ -132,7 +132,7 @@ impl CaseGenerator {
 
         let first = arguments.seed.unwrap_or(0);
         let compute = arguments.compute;
-        Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, sabotage })
+        Ok(Self { first, seeds, boards, compute, workloads, records: arguments.records, without, mistake })
     }
 
     fn generate(&self, seed: u64) -> Vec<SimulationCase> {
@@ -143,11 +143,11 @@ impl CaseGenerator {
             without: self.without.clone(),
             ..case
         };
-        match self.sabotage {
-            PlantedBug::None => {
+        match self.mistake {
+            PlantedMistake::None => {
                 self.workloads.iter().map(|&workload| adjust(SimulationCase::new(workload, seed))).collect()
             }
-            sabotage => vec![adjust(SimulationCase::planted(seed, sabotage))],
+            mistake => vec![adjust(SimulationCase::planted(seed, mistake))],
         }
     }
 }

@@ -18,7 +18,7 @@ pub struct FakeKafka {
     pub topics: BTreeMap<String, Vec<PartitionLog>>,
     /// The offsets of the one consumer group, by topic and partition.
     pub group: BTreeMap<(String, i32), i64>,
-    pub mistake: Option<PlantedMistake>,
+    pub mistake: Option<KafkaMistake>,
     /// The largest batch that a broker takes from a connector, if there is a bound.
     pub batch_bytes_max: Option<usize>,
     /// The topic that connectors may write to, but not read.
@@ -40,7 +40,7 @@ pub struct FakeKafka {
 /// The planted mistakes, one for each rule of docs/internals/protocols/kafka.md. Those on the wire are
 /// applied here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PlantedMistake {
+pub enum KafkaMistake {
     /// E1: frames do not store batches.
     ForgetsBatch,
     /// E2: the next batch leaves while the one before is still on its way.
@@ -136,7 +136,7 @@ impl FakeKafka {
             }
             _ => {
                 request.advance(6);
-                self.producers += i64::from(self.mistake != Some(PlantedMistake::KeepsProducerId));
+                self.producers += i64::from(self.mistake != Some(KafkaMistake::KeepsProducerId));
                 out.put_bytes(0, 6);
                 out.put_i64(self.producers);
                 out.put_i16(0);
@@ -237,7 +237,7 @@ impl FakeKafka {
         let end_of =
             |log: &PartitionLog| if is_committed { log.open_from.unwrap_or(log.end) } else { log.end };
         out.put_i32(0);
-        let starts_late = self.mistake == Some(PlantedMistake::StartsLate);
+        let starts_late = self.mistake == Some(KafkaMistake::StartsLate);
         each_partition(request, out, &mut |topic, index, request, out| {
             let is_earliest = request.get_i64() == -2 && !starts_late;
             let found =

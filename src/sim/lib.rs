@@ -8,7 +8,7 @@
 //! - [`Run`] tests an application's module in the simulator, from a unit test.
 //! - `workload` has FogFun's own workloads and `hunt` shrinks a failing run; `fogfun sim` uses both.
 //! - [`swarm`] draws the faults of a seed.
-//! - [`simulation::sabotage`] plants mistakes, to show that the checkers find them.
+//! - [`simulation::planted_mistakes`] plants mistakes, to show that the checkers find them.
 //!
 //! Not simulated: the operating system's shell (`host`), threads, LMDB, TLS and real execution time.
 

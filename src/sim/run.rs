@@ -36,7 +36,7 @@ use transcript::Transcript;
 
 use super::client::Client;
 use super::device::{Device, DeviceBehaviour};
-use super::simulation::sabotage::PlantedBug;
+use super::simulation::planted_mistakes::PlantedMistake;
 use super::simulation::{RecentEvents, Simulation, SimulationPlan};
 use super::swarm::{self, Trouble};
 use super::web_server::Service;
@@ -85,7 +85,7 @@ pub struct Run {
     services: Vec<(String, Service)>,
     allows_dead_letters: bool,
     without: BTreeSet<Trouble>,
-    sabotage: PlantedBug,
+    mistake: PlantedMistake,
     transcript: Transcript,
 }
 
@@ -115,7 +115,7 @@ impl Run {
             services: Vec::new(),
             allows_dead_letters: false,
             without: BTreeSet::new(),
-            sabotage: PlantedBug::None,
+            mistake: PlantedMistake::None,
             transcript,
         })
     }
@@ -244,8 +244,8 @@ impl Run {
 
     /// Plants a mistake between the state machines, to test that the run detects it.
     #[cfg(test)]
-    fn plant(mut self, sabotage: PlantedBug) -> Self {
-        self.sabotage = sabotage;
+    fn plant(mut self, mistake: PlantedMistake) -> Self {
+        self.mistake = mistake;
         self
     }
 
@@ -345,7 +345,7 @@ impl Run {
         // Tiny limits must not restrict the effects that an application's invocation may have.
         plan.limits.memory_bytes = plan.limits.memory_bytes.max(MEMORY_BYTES_MIN);
         plan.limits.sizes.effects_bytes = MEMORY_BYTES_MIN / 4;
-        plan.sabotage = self.sabotage;
+        plan.mistake = self.mistake;
         plan
     }
 
@@ -570,7 +570,7 @@ spec: {id: test/out, url: 'https://bills.example/{file:key}/{caller.id}', format
 
     #[test]
     fn a_planted_mistake_is_found() {
-        let run = counters().plant(PlantedBug::AnswersBeforeSync);
+        let run = counters().plant(PlantedMistake::AnswersBeforeSync);
         let failure = run.seeds(0..50).unwrap_err();
         assert!(failure.reason.contains("before"), "{failure}");
     }

@@ -31,6 +31,7 @@ mod losses;
 mod members;
 mod mistaken_recovery;
 mod outages;
+pub mod planted_mistakes;
 mod plants;
 mod posts;
 mod programs;
@@ -38,7 +39,6 @@ mod questions;
 mod replicas;
 mod requests;
 mod routes;
-pub mod sabotage;
 mod sessions;
 mod snapshot_restore;
 mod trace;
@@ -71,9 +71,9 @@ use kafka::{KafkaRequest, KafkaRoutes};
 use listener::ListenerNetwork;
 use losses::MajorityRecoveries;
 use outages::Outages;
+use planted_mistakes::PlantedMistake;
 use posts::HttpPosts;
 use requests::{WebRequest, WebRoutes};
-use sabotage::PlantedBug;
 pub use trace::RecentEvents;
 use trace::Trace;
 
@@ -105,7 +105,7 @@ pub struct SimulationPlan {
     /// The maximum delay of a delivery.
     pub delay_max: Duration,
     pub faults: FaultPlan,
-    pub sabotage: PlantedBug,
+    pub mistake: PlantedMistake,
 }
 
 /// Boards, a broker, clients and everything between.
@@ -449,7 +449,7 @@ impl Simulation {
             Event::DeviceDials(device) => self.dial_listener(device),
             Event::Broker(input) if self.listener.takes(&input) => self.arrive_at_listener(input),
             Event::Broker(input) => {
-                let input = self.sabotage_sent(input);
+                let input = self.plant_in_sent(input);
                 self.broker.handle_input(self.now, input);
             }
             Event::Kafka(request) => self.handle_kafka(request),

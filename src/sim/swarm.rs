@@ -13,7 +13,7 @@ use fogfun_core::limits::{SizeLimits, WorkerLimits, channel_bytes_max};
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_store::{CompressionMode, StoreLimits};
 
-use super::simulation::sabotage::PlantedBug;
+use super::simulation::planted_mistakes::PlantedMistake;
 use super::simulation::{FaultPlan, SimulationPlan, below};
 
 /// A kind of fault that a seed may draw.
@@ -214,7 +214,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> SimulationPlan {
         disconnect_one_in: [0, 0, 200][below(&mut random, 3)],
         delay_max: Duration::from_micros([20, 500, 20_000][below(&mut random, 3)]),
         faults: faults(&mut random),
-        sabotage: PlantedBug::None,
+        mistake: PlantedMistake::None,
     };
     let mut random = fastrand::Rng::with_seed(seed ^ 0xb0a2d5);
     plan.faults.cables_fail_one_in = [0, 50, 500][below(&mut random, 3)];

@@ -5,12 +5,12 @@ mod replays;
 
 use fogfun_core::compute::ComputeMode;
 use fogfun_core::state::key::KeyKind;
-use fogfun_kafka::fake_broker::PlantedMistake;
+use fogfun_kafka::fake_broker::KafkaMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 
 use super::hunt::attempt;
 use super::simulation::EventCounts;
-use super::simulation::sabotage::{ListenerMistake, PlantedBug};
+use super::simulation::planted_mistakes::{ListenerMistake, PlantedMistake};
 use super::workload::{SimulationCase, Workload};
 use crate::effort::quick_or_thorough;
 
@@ -149,98 +149,98 @@ fn the_same_seed_is_the_same_run() {
 }
 
 /// Asserts that at least one seed detects the planted mistake.
-fn found(sabotage: PlantedBug) {
-    find_failing(|seed| SimulationCase::planted(seed, sabotage), ANY_SYMPTOM);
+fn found(mistake: PlantedMistake) {
+    find_failing(|seed| SimulationCase::planted(seed, mistake), ANY_SYMPTOM);
 }
 
 /// Asserts that a case fails with `symptom` because of its planted mistake, and passes without it.
 fn found_and_passes_without(case_of: impl Fn(u64) -> SimulationCase, symptom: &str) {
     let case = find_failing(case_of, symptom);
-    let sabotage = case.sabotage;
+    let mistake = case.mistake;
     assert_eq!(
-        SimulationCase { sabotage: PlantedBug::None, ..case }.run().err(),
+        SimulationCase { mistake: PlantedMistake::None, ..case }.run().err(),
         None,
-        "without {sabotage:?}"
+        "without {mistake:?}"
     );
 }
 
 /// Returns the case of a seed whose run fails with an error that contains `symptom`.
 fn find_failing(case_of: impl Fn(u64) -> SimulationCase, symptom: &str) -> SimulationCase {
-    let sabotage = case_of(0).sabotage;
-    let likely = LIKELY_SEEDS.iter().filter(|(known, _)| *known == sabotage).map(|(_, seed)| *seed);
+    let mistake = case_of(0).mistake;
+    let likely = LIKELY_SEEDS.iter().filter(|(known, _)| *known == mistake).map(|(_, seed)| *seed);
     let mut other_error = None;
-    for case in likely.chain(0..SABOTAGE_SEEDS).map(case_of) {
+    for case in likely.chain(0..MISTAKE_SEEDS).map(case_of) {
         match attempt(&case, None) {
             Err(error) if error.to_string().contains(symptom) => {
-                println!("{sabotage:?} is found with seed {}", case.seed);
+                println!("{mistake:?} is found with seed {}", case.seed);
                 return case;
             }
             Err(error) => other_error = Some(error.to_string()),
             Ok(_) => {}
         }
     }
-    panic!("{sabotage:?} is found in none of {SABOTAGE_SEEDS} seeds; another error: {other_error:?}");
+    panic!("{mistake:?} is found in none of {MISTAKE_SEEDS} seeds; another error: {other_error:?}");
 }
 
-const SABOTAGE_SEEDS: u64 = 200;
+const MISTAKE_SEEDS: u64 = 200;
 const ANY_SYMPTOM: &str = "";
 
 /// The seeds to try first for mistakes that few seeds find quickly. An outdated entry only makes its test
 /// slow, and `tests/run-slow NAME -- --nocapture` prints the new seed.
-const LIKELY_SEEDS: &[(PlantedBug, u64)] = &[
-    (PlantedBug::ConnectsLate, 27),
-    (PlantedBug::Defers(KeyKind::Retained), 8),
-    (PlantedBug::FiresBeforeRecords, 7),
-    (PlantedBug::HearsOldSession, 49),
-    (PlantedBug::HidesLosses, 44),
-    (PlantedBug::IdsAgain, 21),
-    (PlantedBug::Kafka(PlantedMistake::SendsAsFollower), 57),
-    (PlantedBug::LateYes, 28),
-    (PlantedBug::Listener(ListenerMistake::AnswersFromOldSession), 14),
-    (PlantedBug::Listener(ListenerMistake::PublishesUncommitted), 32),
-    (PlantedBug::PositionWithoutTerm, 4),
-    (PlantedBug::OperatesAfterUnknown, 19),
-    (PlantedBug::SortsOwnTimersOnly, 11),
-    (PlantedBug::TrustsSilentReplica, 30),
-    (PlantedBug::VoteFreed, 6),
+const LIKELY_SEEDS: &[(PlantedMistake, u64)] = &[
+    (PlantedMistake::ConnectsLate, 27),
+    (PlantedMistake::Defers(KeyKind::Retained), 8),
+    (PlantedMistake::FiresBeforeRecords, 7),
+    (PlantedMistake::HearsOldSession, 49),
+    (PlantedMistake::HidesLosses, 44),
+    (PlantedMistake::IdsAgain, 21),
+    (PlantedMistake::Kafka(KafkaMistake::SendsAsFollower), 57),
+    (PlantedMistake::LateYes, 28),
+    (PlantedMistake::Listener(ListenerMistake::AnswersFromOldSession), 14),
+    (PlantedMistake::Listener(ListenerMistake::PublishesUncommitted), 32),
+    (PlantedMistake::PositionWithoutTerm, 4),
+    (PlantedMistake::OperatesAfterUnknown, 19),
+    (PlantedMistake::SortsOwnTimersOnly, 11),
+    (PlantedMistake::TrustsSilentReplica, 30),
+    (PlantedMistake::VoteFreed, 6),
 ];
 
 // Two tests, so that two cores share the longest of the library's tests.
 #[test]
-fn without_sabotage_the_first_seeds_pass() {
-    pass_without_sabotage(quick_or_thorough(0..1, 0..10));
+fn without_a_mistake_the_first_seeds_pass() {
+    pass_without_mistake(quick_or_thorough(0..1, 0..10));
 }
 
 #[test]
-fn without_sabotage_the_next_seeds_pass() {
-    pass_without_sabotage(quick_or_thorough(10..11, 10..20));
+fn without_a_mistake_the_next_seeds_pass() {
+    pass_without_mistake(quick_or_thorough(10..11, 10..20));
 }
 
-fn pass_without_sabotage(seeds: std::ops::Range<u64>) {
+fn pass_without_mistake(seeds: std::ops::Range<u64>) {
     let scenes = [
-        PlantedBug::None,
-        PlantedBug::GuardOutlives,
-        PlantedBug::SharesNoMemory,
-        PlantedBug::HearsOldSession,
-        PlantedBug::TrustsSession,
-        PlantedBug::TrustsFormer,
-        PlantedBug::ResendsWithDup,
-        PlantedBug::HidesLosses,
-        PlantedBug::IgnoresFullLog,
-        PlantedBug::AnswersPostsEarly,
-        PlantedBug::RepeatsSlowBatch,
-        PlantedBug::Forgets(KeyKind::Dropped),
-        PlantedBug::AnswersAlone,
-        PlantedBug::ConnectsLate,
-        PlantedBug::OperatesAfterUnknown,
-        PlantedBug::CopyBehindFold,
-        PlantedBug::IdsAgain,
-        PlantedBug::ServesWithoutBroker,
-        PlantedBug::ServesWithoutFunctions,
-        PlantedBug::TakesLateReply,
+        PlantedMistake::None,
+        PlantedMistake::GuardOutlives,
+        PlantedMistake::SharesNoMemory,
+        PlantedMistake::HearsOldSession,
+        PlantedMistake::TrustsSession,
+        PlantedMistake::TrustsFormer,
+        PlantedMistake::ResendsWithDup,
+        PlantedMistake::HidesLosses,
+        PlantedMistake::IgnoresFullLog,
+        PlantedMistake::AnswersPostsEarly,
+        PlantedMistake::RepeatsSlowBatch,
+        PlantedMistake::Forgets(KeyKind::Dropped),
+        PlantedMistake::AnswersAlone,
+        PlantedMistake::ConnectsLate,
+        PlantedMistake::OperatesAfterUnknown,
+        PlantedMistake::CopyBehindFold,
+        PlantedMistake::IdsAgain,
+        PlantedMistake::ServesWithoutBroker,
+        PlantedMistake::ServesWithoutFunctions,
+        PlantedMistake::TakesLateReply,
     ];
     for (seed, scene) in seeds.flat_map(|seed| scenes.map(|scene| (seed, scene))) {
-        let case = SimulationCase { sabotage: PlantedBug::None, ..SimulationCase::planted(seed, scene) };
+        let case = SimulationCase { mistake: PlantedMistake::None, ..SimulationCase::planted(seed, scene) };
         let run = case.run();
         assert!(run.is_ok(), "seed {seed} as for {scene:?}: {:?}", run.err());
     }
@@ -248,148 +248,148 @@ fn pass_without_sabotage(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn an_answer_before_the_sync_is_found() {
-    found(PlantedBug::AnswersBeforeSync);
+    found(PlantedMistake::AnswersBeforeSync);
 }
 
 #[test]
 fn an_answer_over_http_before_its_time_is_found() {
-    found(PlantedBug::AnswersPostsEarly);
+    found(PlantedMistake::AnswersPostsEarly);
 }
 
 #[test]
 fn a_slow_batch_that_is_never_halved_is_found() {
-    found(PlantedBug::RepeatsSlowBatch);
+    found(PlantedMistake::RepeatsSlowBatch);
 }
 
 #[test]
 fn a_record_believed_before_its_sync_is_found() {
-    found(PlantedBug::TellsRecordsBeforeSync);
+    found(PlantedMistake::TellsRecordsBeforeSync);
 }
 
 #[test]
 fn a_packet_id_freed_early_is_found() {
-    found(PlantedBug::FreesPacketId);
+    found(PlantedMistake::FreesPacketId);
 }
 
 #[test]
 fn a_session_outside_the_cut_is_found() {
-    found(PlantedBug::Defers(KeyKind::Accepted));
-    found(PlantedBug::Defers(KeyKind::Outbox));
+    found(PlantedMistake::Defers(KeyKind::Accepted));
+    found(PlantedMistake::Defers(KeyKind::Outbox));
 }
 
 #[test]
 fn a_frame_torn_between_workers_is_found() {
-    found(PlantedBug::TearsFrame);
+    found(PlantedMistake::TearsFrame);
 }
 
 #[test]
 fn a_barrier_that_overtakes_messages_is_found() {
-    found(PlantedBug::BarrierOvertakes);
+    found(PlantedMistake::BarrierOvertakes);
 }
 
 #[test]
 fn messages_that_overtake_a_barrier_are_found() {
-    found(PlantedBug::BarrierLags);
+    found(PlantedMistake::BarrierLags);
 }
 
 #[test]
 fn forgetting_what_came_between_cut_and_barrier_is_found() {
-    found(PlantedBug::ForgetsLate);
+    found(PlantedMistake::ForgetsLate);
 }
 
 #[test]
 fn messages_out_of_order_are_found() {
-    found(PlantedBug::ReversesBatch);
+    found(PlantedMistake::ReversesBatch);
 }
 
 #[test]
 fn messages_for_another_worker_are_found() {
-    found(PlantedBug::Misroutes);
+    found(PlantedMistake::Misroutes);
 }
 
 #[test]
 fn queues_that_wait_for_each_other_are_found() {
-    found(PlantedBug::CreditWaits);
+    found(PlantedMistake::CreditWaits);
 }
 
 #[test]
 fn a_guard_that_outlives_its_handshake_is_found() {
-    found(PlantedBug::GuardOutlives);
+    found(PlantedMistake::GuardOutlives);
 }
 
 #[test]
 fn an_acknowledgement_from_an_older_session_is_found() {
-    found(PlantedBug::HearsOldSession);
+    found(PlantedMistake::HearsOldSession);
 }
 
 #[test]
 fn a_subscription_that_a_broker_forgot_and_the_session_believes_in_is_found() {
-    found(PlantedBug::TrustsSession);
+    found(PlantedMistake::TrustsSession);
 }
 
 #[test]
 fn a_session_that_outlives_its_name_is_found() {
-    found(PlantedBug::TrustsFormer);
+    found(PlantedMistake::TrustsFormer);
 }
 
 #[test]
 fn a_resend_with_dup_to_a_broker_that_believes_it_is_found() {
-    found(PlantedBug::ResendsWithDup);
+    found(PlantedMistake::ResendsWithDup);
 }
 
 #[test]
 fn a_record_that_the_broker_has_and_the_node_gives_up_is_found() {
-    found(PlantedBug::InUseIsRefusal);
+    found(PlantedMistake::InUseIsRefusal);
 }
 
 #[test]
 fn an_account_beyond_its_share_is_found() {
-    found(PlantedBug::SharesNoMemory);
+    found(PlantedMistake::SharesNoMemory);
 }
 
 #[test]
 fn a_log_that_grows_beyond_its_bound_is_found() {
-    found(PlantedBug::IgnoresFullLog);
+    found(PlantedMistake::IgnoresFullLog);
 }
 
 #[test]
 fn a_loss_that_the_log_hides_is_found() {
-    found(PlantedBug::HidesLosses);
+    found(PlantedMistake::HidesLosses);
 }
 
 #[test]
 fn what_only_the_leaders_disk_has_is_found_to_leave() {
-    found(PlantedBug::PublishesOwnSync);
+    found(PlantedMistake::PublishesOwnSync);
 }
 
 #[test]
 fn a_member_that_speaks_before_its_disk_has_it_is_found() {
-    found(PlantedBug::SaysBeforeSync);
+    found(PlantedMistake::SaysBeforeSync);
 }
 
 #[test]
 fn a_board_that_publishes_when_it_leads_no_more_is_found() {
-    found(PlantedBug::CommitsAsFollower);
+    found(PlantedMistake::CommitsAsFollower);
 }
 
 #[test]
 fn a_fold_of_what_is_not_committed_is_found() {
-    found(PlantedBug::FoldsUncommitted);
+    found(PlantedMistake::FoldsUncommitted);
 }
 
 #[test]
 fn a_fold_that_ends_before_its_workers_began_is_found() {
-    found(PlantedBug::FoldsBelowStart);
+    found(PlantedMistake::FoldsBelowStart);
 }
 
 #[test]
 fn a_board_that_connects_and_leads_no_more_is_found() {
-    found(PlantedBug::ConnectsLate);
+    found(PlantedMistake::ConnectsLate);
 }
 
 #[test]
 fn a_leader_whose_clock_is_behind_is_found() {
-    found(PlantedBug::ForgetsTime);
+    found(PlantedMistake::ForgetsTime);
 }
 
 #[test]
@@ -400,7 +400,7 @@ fn no_duration_ends_early_whenever_the_clock_is_synchronised() {
 
 #[test]
 fn a_late_synchronisation_that_ages_fresh_data_is_found() {
-    found(PlantedBug::AgesFreshData);
+    found(PlantedMistake::AgesFreshData);
 }
 
 #[test]
@@ -411,7 +411,7 @@ fn no_cancelled_timer_fires_in_a_helper() {
 #[test]
 fn a_cancelled_timer_that_fires_after_a_crash_is_found() {
     found_and_passes_without(
-        |seed| SimulationCase::planted(seed, PlantedBug::ForgetsCancellation),
+        |seed| SimulationCase::planted(seed, PlantedMistake::ForgetsCancellation),
         "was cancelled",
     );
 }
@@ -419,7 +419,7 @@ fn a_cancelled_timer_that_fires_after_a_crash_is_found() {
 #[test]
 fn a_window_that_is_handled_again_after_a_crash_is_found() {
     found_and_passes_without(
-        |seed| SimulationCase::planted(seed, PlantedBug::ForgetsTombstone),
+        |seed| SimulationCase::planted(seed, PlantedMistake::ForgetsTombstone),
         "closed window",
     );
 }
@@ -432,9 +432,14 @@ fn each_tick_counts_once_on_one_board_and_on_three() {
 
 #[test]
 fn ticks_that_repeat_come_early_or_miss_an_id_are_found() {
-    [PlantedBug::NotesTickLate, PlantedBug::ForgetsTicks, PlantedBug::TrustsGuess, PlantedBug::ShortensPage]
-        .into_iter()
-        .for_each(found);
+    [
+        PlantedMistake::NotesTickLate,
+        PlantedMistake::ForgetsTicks,
+        PlantedMistake::TrustsGuess,
+        PlantedMistake::ShortensPage,
+    ]
+    .into_iter()
+    .for_each(found);
 }
 
 #[test]
@@ -452,16 +457,19 @@ fn a_downtime_raises_no_false_alarm_and_keeps_the_order_of_timers_and_ticks() {
 
 #[test]
 fn a_live_timer_that_is_held_is_found_by_a_seed_that_passes_without() {
-    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::HoldsLiveTimers), "stays open");
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedMistake::HoldsLiveTimers),
+        "stays open",
+    );
 }
 
 #[test]
 fn timers_that_overtake_records_or_ticks_are_found_by_a_seed_that_passes_without() {
-    for (sabotage, symptom) in [
-        (PlantedBug::FiresBeforeRecords, "raises its alarm"),
-        (PlantedBug::SortsOwnTimersOnly, "arrives after an event"),
+    for (mistake, symptom) in [
+        (PlantedMistake::FiresBeforeRecords, "raises its alarm"),
+        (PlantedMistake::SortsOwnTimersOnly, "arrives after an event"),
     ] {
-        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), symptom);
+        found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), symptom);
     }
 }
 
@@ -505,8 +513,8 @@ fn kafka_gets_each_result_once_whatever_fails() {
 
 #[test]
 fn each_broken_rule_for_kafka_is_found_by_a_seed_that_passes_without() {
-    for (_, sabotage) in PlantedBug::NAMED.into_iter().filter(|(name, _)| name.starts_with("kafka-")) {
-        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), ANY_SYMPTOM);
+    for (_, mistake) in PlantedMistake::NAMED.into_iter().filter(|(name, _)| name.starts_with("kafka-")) {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), ANY_SYMPTOM);
     }
 }
 
@@ -518,8 +526,8 @@ fn a_server_that_honours_the_key_gets_each_result_once_whatever_fails() {
 
 #[test]
 fn each_broken_rule_of_the_http_egress_is_found_by_a_seed_that_passes_without() {
-    for (_, sabotage) in PlantedBug::NAMED.into_iter().filter(|(name, _)| name.starts_with("http-")) {
-        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), " of id ");
+    for (_, mistake) in PlantedMistake::NAMED.into_iter().filter(|(name, _)| name.starts_with("http-")) {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), " of id ");
     }
 }
 
@@ -531,143 +539,152 @@ fn each_question_has_one_true_answer_whatever_fails() {
 
 #[test]
 fn a_second_answer_to_a_question_is_found_by_a_seed_that_passes_without() {
-    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::DeletesQuestionLate), "\", \"");
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedMistake::DeletesQuestionLate),
+        "\", \"",
+    );
 }
 
 #[test]
 fn a_rejected_question_that_the_server_has_taken_is_found_by_a_seed_that_passes_without() {
     let symptom = "[\"rejected\"], and was taken 1 times";
-    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::CallsSilenceRejected), symptom);
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedMistake::CallsSilenceRejected),
+        symptom,
+    );
 }
 
 #[test]
 fn a_read_without_a_check_is_found() {
-    found(PlantedBug::TrustsBase);
+    found(PlantedMistake::TrustsBase);
 }
 
 #[test]
 fn damage_that_is_never_repaired_is_found() {
-    found(PlantedBug::HidesDamage);
+    found(PlantedMistake::HidesDamage);
 }
 
 #[test]
 fn a_hang_that_is_not_ended_or_not_blamed_is_found() {
-    found(PlantedBug::KeepsHungProgram);
-    found(PlantedBug::BlamesNoMessage);
+    found(PlantedMistake::KeepsHungProgram);
+    found(PlantedMistake::BlamesNoMessage);
 }
 
 #[test]
 fn a_good_message_that_is_blamed_for_an_end_is_found_by_a_seed_that_passes_without() {
     let symptom = "a harmless message is a dead letter";
-    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::BlamesBystanders), symptom);
+    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedMistake::BlamesBystanders), symptom);
 }
 
 #[test]
 fn an_id_that_waits_for_a_silent_replica_is_found_by_a_seed_that_passes_without() {
     let symptom = "a healthy id was not served";
-    found_and_passes_without(|seed| SimulationCase::planted(seed, PlantedBug::TrustsSilentReplica), symptom);
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedMistake::TrustsSilentReplica),
+        symptom,
+    );
 }
 
 #[test]
 fn a_board_that_serves_without_its_functions_is_found() {
-    found(PlantedBug::ServesWithoutFunctions);
+    found(PlantedMistake::ServesWithoutFunctions);
 }
 
 #[test]
 fn a_position_without_its_term_is_found() {
-    found(PlantedBug::PositionWithoutTerm);
+    found(PlantedMistake::PositionWithoutTerm);
 }
 
 #[test]
 fn a_member_that_votes_with_a_shortened_log_is_found() {
-    found(PlantedBug::ForgetsLogEnd);
+    found(PlantedMistake::ForgetsLogEnd);
 }
 
 #[test]
 fn a_vote_that_a_fold_frees_is_found() {
-    found(PlantedBug::VoteFreed);
+    found(PlantedMistake::VoteFreed);
 }
 
 #[test]
 fn an_old_yes_that_counts_for_a_new_question_is_found() {
-    found(PlantedBug::LateYes);
+    found(PlantedMistake::LateYes);
 }
 
 #[test]
 fn an_answer_of_a_board_that_leads_no_more_is_found() {
-    found(PlantedBug::AnswersAlone);
+    found(PlantedMistake::AnswersAlone);
 }
 
 #[test]
 fn an_acknowledgement_that_only_the_leaders_disk_has_is_found() {
-    found(PlantedBug::AcksAlone);
+    found(PlantedMistake::AcksAlone);
 }
 
 #[test]
 fn an_operation_that_begins_when_another_board_has_told_its_end_is_found() {
-    found(PlantedBug::OperatesAfterUnknown);
+    found(PlantedMistake::OperatesAfterUnknown);
 }
 
 /// Only the comparison of bases finds these mistakes before a board with wrong data becomes leader.
 #[test]
 fn boards_that_hold_different_things_are_found_when_they_compare() {
-    for sabotage in [PlantedBug::PassesCheckpoint, PlantedBug::ChangesBase] {
-        find_failing(|seed| SimulationCase::planted(seed, sabotage), "hold different things at checkpoint");
+    for mistake in [PlantedMistake::PassesCheckpoint, PlantedMistake::ChangesBase] {
+        find_failing(|seed| SimulationCase::planted(seed, mistake), "hold different things at checkpoint");
     }
 }
 
 #[test]
 fn half_a_copy_of_a_base_is_found() {
-    found(PlantedBug::HalfACopy);
+    found(PlantedMistake::HalfACopy);
 }
 
 #[test]
 fn a_copy_that_lacks_what_was_folded_meanwhile_is_found() {
-    found(PlantedBug::CopyBehindFold);
+    found(PlantedMistake::CopyBehindFold);
 }
 
 #[test]
 fn a_board_that_serves_without_a_broker_is_found() {
-    found(PlantedBug::ServesWithoutBroker);
+    found(PlantedMistake::ServesWithoutBroker);
 }
 
 #[test]
 fn a_reply_of_an_older_term_is_found() {
-    found(PlantedBug::TakesOlderTerm);
+    found(PlantedMistake::TakesOlderTerm);
 }
 
 #[test]
 fn a_reply_of_another_module_is_found() {
-    found(PlantedBug::TakesOtherModule);
+    found(PlantedMistake::TakesOtherModule);
 }
 
 #[test]
 fn a_reply_that_is_applied_twice_is_found() {
-    found(PlantedBug::TakesReplyTwice);
+    found(PlantedMistake::TakesReplyTwice);
 }
 
 #[test]
 fn a_reply_to_a_call_that_went_to_another_board_is_found() {
-    found(PlantedBug::TakesLateReply);
+    found(PlantedMistake::TakesLateReply);
 }
 
 #[test]
 fn lost_boards_that_serve_again_are_found() {
-    found(PlantedBug::RecoveredAndBack);
+    found(PlantedMistake::RecoveredAndBack);
 }
 
 #[test]
 fn boards_that_serve_and_are_given_up_by_mistake_are_found() {
-    found(PlantedBug::MistakeWins);
+    found(PlantedMistake::MistakeWins);
 }
 
 #[test]
 fn a_clone_that_is_missed_after_its_start_is_found() {
-    let case = |seed| SimulationCase::planted(seed, PlantedBug::SeeksTwinOnlyAtStart);
+    let case = |seed| SimulationCase::planted(seed, PlantedMistake::SeeksTwinOnlyAtStart);
     find_failing(case, "with one identity");
     for seed in seeds(quick_or_thorough(1, 10)) {
         assert_eq!(
-            SimulationCase { sabotage: PlantedBug::None, ..case(seed) }.run().err(),
+            SimulationCase { mistake: PlantedMistake::None, ..case(seed) }.run().err(),
             None,
             "seed {seed}"
         );
@@ -676,12 +693,12 @@ fn a_clone_that_is_missed_after_its_start_is_found() {
 
 #[test]
 fn a_restored_board_that_never_serves_is_found() {
-    found(PlantedBug::WaitsForEver);
+    found(PlantedMistake::WaitsForEver);
 }
 
 #[test]
 fn message_ids_that_consumers_have_seen_are_found() {
-    found(PlantedBug::IdsAgain);
+    found(PlantedMistake::IdsAgain);
 }
 
 #[test]
@@ -696,23 +713,24 @@ fn whatever_a_frame_forgets_is_found() {
         KeyKind::Outbox,
         KeyKind::Dropped,
     ] {
-        found(PlantedBug::Forgets(kind));
+        found(PlantedMistake::Forgets(kind));
     }
 }
 
 #[test]
 fn whatever_a_frame_does_not_delete_is_found() {
     for kind in [KeyKind::Mailbox, KeyKind::Unsent, KeyKind::Delayed] {
-        found(PlantedBug::Keeps(kind));
+        found(PlantedMistake::Keeps(kind));
     }
 }
 
 #[test]
 fn an_operation_that_a_frame_forgets_or_does_not_delete_is_found() {
-    for sabotage in [PlantedBug::Forgets(KeyKind::AsyncOperation), PlantedBug::Keeps(KeyKind::AsyncOperation)]
+    for mistake in
+        [PlantedMistake::Forgets(KeyKind::AsyncOperation), PlantedMistake::Keeps(KeyKind::AsyncOperation)]
     {
         find_failing(
-            |seed| SimulationCase { sabotage, ..SimulationCase::new(Workload::Trees, seed) },
+            |seed| SimulationCase { mistake, ..SimulationCase::new(Workload::Trees, seed) },
             ANY_SYMPTOM,
         );
     }
@@ -727,13 +745,13 @@ fn removing_any_sync_is_found() {
         IgnoredSyncs::OfDirectory,
     ];
     for lie in syncs {
-        found(PlantedBug::Skips(lie));
+        found(PlantedMistake::Skips(lie));
     }
 }
 
 #[test]
 fn a_start_that_trusts_unsynced_data_is_found() {
-    found(PlantedBug::StartTrusts);
+    found(PlantedMistake::StartTrusts);
 }
 
 #[test]
@@ -786,9 +804,9 @@ fn lamps_show_each_mistake_of_the_roster() {
 
 /// Finds a seed in which the mistake has this symptom, and which passes without the mistake.
 fn finds_in_listener(name: &str, boards: usize, symptom: &str) {
-    let sabotage = PlantedBug::named(&format!("listener-{name}")).unwrap();
+    let mistake = PlantedMistake::named(&format!("listener-{name}")).unwrap();
     found_and_passes_without(
-        |seed| SimulationCase { boards, ..SimulationCase::planted(seed, sabotage) },
+        |seed| SimulationCase { boards, ..SimulationCase::planted(seed, mistake) },
         symptom,
     );
 }

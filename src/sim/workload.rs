@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 use embassy_time::Duration;
 use fogfun_core::compute::ComputeMode;
 
-use super::simulation::sabotage::{ListenerMistake, PlantedBug};
+use super::simulation::planted_mistakes::{ListenerMistake, PlantedMistake};
 use super::simulation::{EventCounts, RecentEvents, Simulation, SimulationPlan};
 use super::swarm::{self, Trouble};
 
@@ -162,7 +162,7 @@ pub enum FaultSelection {
     /// The seed draws the faults.
     Swarm,
     /// QoS 2 in both directions, crashes, and only those further faults that expose this mistake.
-    Plain(PlantedBug),
+    Plain(PlantedMistake),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -175,7 +175,7 @@ pub struct SimulationCase {
     pub records: u64,
     pub without: BTreeSet<Trouble>,
     /// The planted mistake. [`planted`](Self::planted) also selects the faults that expose it.
-    pub sabotage: PlantedBug,
+    pub mistake: PlantedMistake,
     pub manner: FaultSelection,
 }
 
@@ -202,43 +202,37 @@ impl SimulationCase {
             compute: ComputeMode::Leader,
             records: workload.records(),
             without: BTreeSet::new(),
-            sabotage: PlantedBug::None,
+            mistake: PlantedMistake::None,
             manner: FaultSelection::Swarm,
         }
     }
 
     /// Creates a case with a planted mistake and the faults that expose it.
-    pub fn planted(seed: u64, sabotage: PlantedBug) -> Self {
-        let boards = if sabotage.is_of_boards() { 3 } else { 1 };
-        let workload = match sabotage {
-            PlantedBug::OperatesAfterUnknown => Workload::Trees,
-            PlantedBug::AgesFreshData | PlantedBug::ForgetsCancellation => Workload::Timers,
-            PlantedBug::ForgetsTombstone => Workload::Timers,
-            PlantedBug::TrustsBase | PlantedBug::HidesDamage => Workload::Damage,
-            PlantedBug::KeepsHungProgram | PlantedBug::BlamesNoMessage => Workload::Hangs,
-            PlantedBug::BlamesBystanders | PlantedBug::TrustsSilentReplica => Workload::Programs,
-            PlantedBug::NotesTickLate | PlantedBug::ForgetsTicks => Workload::Schedules,
-            PlantedBug::TrustsGuess | PlantedBug::ShortensPage => Workload::Schedules,
-            PlantedBug::FiresBeforeRecords | PlantedBug::SortsOwnTimersOnly => Workload::Downtime,
-            PlantedBug::HoldsLiveTimers => Workload::Downtime,
-            PlantedBug::DefersAwaited | PlantedBug::ForgetsLateCut => Workload::Readings,
-            PlantedBug::Kafka(_) => Workload::Kafka,
-            PlantedBug::Http(_) => Workload::Http,
-            PlantedBug::DeletesQuestionLate | PlantedBug::CallsSilenceRejected => Workload::Questions,
-            PlantedBug::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
+    pub fn planted(seed: u64, mistake: PlantedMistake) -> Self {
+        let boards = if mistake.is_of_boards() { 3 } else { 1 };
+        let workload = match mistake {
+            PlantedMistake::OperatesAfterUnknown => Workload::Trees,
+            PlantedMistake::AgesFreshData | PlantedMistake::ForgetsCancellation => Workload::Timers,
+            PlantedMistake::ForgetsTombstone => Workload::Timers,
+            PlantedMistake::TrustsBase | PlantedMistake::HidesDamage => Workload::Damage,
+            PlantedMistake::KeepsHungProgram | PlantedMistake::BlamesNoMessage => Workload::Hangs,
+            PlantedMistake::BlamesBystanders | PlantedMistake::TrustsSilentReplica => Workload::Programs,
+            PlantedMistake::NotesTickLate | PlantedMistake::ForgetsTicks => Workload::Schedules,
+            PlantedMistake::TrustsGuess | PlantedMistake::ShortensPage => Workload::Schedules,
+            PlantedMistake::FiresBeforeRecords | PlantedMistake::SortsOwnTimersOnly => Workload::Downtime,
+            PlantedMistake::HoldsLiveTimers => Workload::Downtime,
+            PlantedMistake::DefersAwaited | PlantedMistake::ForgetsLateCut => Workload::Readings,
+            PlantedMistake::Kafka(_) => Workload::Kafka,
+            PlantedMistake::Http(_) => Workload::Http,
+            PlantedMistake::DeletesQuestionLate | PlantedMistake::CallsSilenceRejected => Workload::Questions,
+            PlantedMistake::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
                 Workload::Lamps
             }
-            _ if sabotage.name().is_some_and(|name| name.starts_with("listener-")) => Workload::Listener,
+            _ if mistake.name().is_some_and(|name| name.starts_with("listener-")) => Workload::Listener,
             _ => Workload::Counting,
         };
-        let compute = if sabotage.is_of_helpers() { ComputeMode::All } else { ComputeMode::Leader };
-        Self {
-            boards,
-            compute,
-            sabotage,
-            manner: FaultSelection::Plain(sabotage),
-            ..Self::new(workload, seed)
-        }
+        let compute = if mistake.is_of_helpers() { ComputeMode::All } else { ComputeMode::Leader };
+        Self { boards, compute, mistake, manner: FaultSelection::Plain(mistake), ..Self::new(workload, seed) }
     }
 
     /// Runs the case. The error is the first broken guarantee. A failed assertion in a state machine panics.
@@ -281,15 +275,15 @@ impl SimulationCase {
     /// The command line that repeats this case.
     pub fn command(&self) -> String {
         let mut command = format!("fogfun sim --seed {}", self.seed);
-        if let Some(name) = self.sabotage.name() {
+        if let Some(name) = self.mistake.name() {
             command += &format!(" --plant {name}");
         } else {
             command += &format!(" --workload {}", self.workload.name());
         }
-        if self.boards != Self::planted(self.seed, self.sabotage).boards {
+        if self.boards != Self::planted(self.seed, self.mistake).boards {
             command += &format!(" --boards {}", self.boards);
         }
-        if self.compute != Self::planted(self.seed, self.sabotage).compute {
+        if self.compute != Self::planted(self.seed, self.mistake).compute {
             command += &format!(" --compute {}", self.compute.name());
         }
         if self.records != self.workload.records() {
@@ -307,7 +301,7 @@ impl SimulationCase {
         let mut plan = swarm::plan(seed, &self.without);
         plan.boards = self.boards;
         plan.compute = self.compute;
-        plan.sabotage = self.sabotage;
+        plan.mistake = self.mistake;
         plan
     }
 

@@ -6,7 +6,7 @@ use std::io::Write;
 use bytes::{Buf, Bytes};
 use flate2::write::GzEncoder;
 
-use super::{PlantedMistake, RequestContext};
+use super::{KafkaMistake, RequestContext};
 use crate::batch::{Batch, BatchWriter, CONTROL, FetchedRecords, ProducerStamp, Record, TRANSACTIONAL};
 
 #[derive(Default)]
@@ -101,18 +101,18 @@ impl PartitionLog {
         &mut self,
         bytes: &Bytes,
         caller: RequestContext,
-        mistake: Option<PlantedMistake>,
+        mistake: Option<KafkaMistake>,
     ) -> Result<i64, i16> {
         let Ok(Some(batch)) = Batch::take(&mut bytes.clone()) else { unreachable!("a batch is sound") };
         let time_ms = (&bytes[TIME_AT..]).get_i64();
         if time_ms
             .try_into()
-            .map_or(mistake == Some(PlantedMistake::SendsWrongTime), |ms: u64| caller.wall_ms + HOUR_MS < ms)
+            .map_or(mistake == Some(KafkaMistake::SendsWrongTime), |ms: u64| caller.wall_ms + HOUR_MS < ms)
         {
             return Err(32);
         }
         let on_link =
-            if mistake == Some(PlantedMistake::RestampsRepeat) { caller.link.cast_signed() << 32 } else { 0 };
+            if mistake == Some(KafkaMistake::RestampsRepeat) { caller.link.cast_signed() << 32 } else { 0 };
         let known = self.producers.entry(batch.stamp.producer + on_link).or_default();
         let sequence = i64::from(batch.stamp.sequence);
         let count = batch.end - batch.first;
@@ -133,13 +133,13 @@ impl PartitionLog {
         offset: i64,
         (bytes_max, is_first): (usize, bool),
         is_committed: bool,
-        mistake: Option<PlantedMistake>,
+        mistake: Option<KafkaMistake>,
     ) -> Result<FetchResult, i16> {
-        let offset = if mistake == Some(PlantedMistake::HidesGap) { offset.max(self.start) } else { offset };
+        let offset = if mistake == Some(KafkaMistake::HidesGap) { offset.max(self.start) } else { offset };
         if !(self.start..=self.end).contains(&offset) {
             return Err(1);
         }
-        if mistake == Some(PlantedMistake::SkipsReadBack) && !is_committed {
+        if mistake == Some(KafkaMistake::SkipsReadBack) && !is_committed {
             return Ok(FetchResult { end: offset, ..FetchResult::default() });
         }
         let stable_end = if is_committed { self.open_from.unwrap_or(self.end) } else { self.end };
@@ -147,13 +147,13 @@ impl PartitionLog {
         let mut batches = batches.map(|(_, batch)| batch).peekable();
         let whole = if is_first { batches.peek().map_or(0, |batch| batch.len()) } else { 0 };
         let mut records: Vec<u8> = batches.flatten().copied().take(bytes_max.max(whole)).collect();
-        if let (Some(PlantedMistake::RereadsBatch), Some(first), true) =
+        if let (Some(KafkaMistake::RereadsBatch), Some(first), true) =
             (mistake, records.first_chunk_mut(), is_committed)
         {
             *first = offset.to_be_bytes();
         }
         let is_listed =
-            |it: &&[i64; 3]| is_committed && offset <= it[2] && mistake != Some(PlantedMistake::ReadsAborted);
+            |it: &&[i64; 3]| is_committed && offset <= it[2] && mistake != Some(KafkaMistake::ReadsAborted);
         let aborted = self.aborted.iter().filter(is_listed).map(|it| [it[0], it[1]]).collect();
         Ok(FetchResult { end: self.end, stable_end, aborted, records })
     }

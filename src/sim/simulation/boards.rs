@@ -28,8 +28,8 @@ use super::event::{BoardEvent, BoardIndex, SupervisorHost};
 use super::helpers::HelperProcesses;
 use super::invocations::{InvocationTracker, SimMonitor};
 use super::members::{ClusterMachines, LeaderAction};
+use super::planted_mistakes::{MistakeState, PlantedMistake};
 use super::programs::Programs;
-use super::sabotage::{PlantedBug, SabotageState};
 use super::{Event, PipeId, Simulation, WALL_MS, below};
 use crate::watch::DurabilityChecker;
 
@@ -78,7 +78,7 @@ pub(super) struct SimBoard {
     pub(super) sessions_lost: u64,
     /// The largest backlog for brokers that a failed fold has met since the last complete fold.
     pub(super) backlog_bytes: u64,
-    pub(super) sabotaged: SabotageState,
+    pub(super) mistake_state: MistakeState,
 }
 
 /// The state machines of an active board.
@@ -138,7 +138,7 @@ impl SimBoard {
             watch: DurabilityChecker::default(),
             sessions_lost: 0,
             backlog_bytes: 0,
-            sabotaged: SabotageState::default(),
+            mistake_state: MistakeState::default(),
         }
     }
 
@@ -349,7 +349,7 @@ impl Simulation {
         ended.disk.set_space(None);
         ended.disk.set_read_only(false);
         ended.base.set_space(None);
-        ended.sabotaged.crash();
+        ended.mistake_state.crash();
         self.leave_others(board, crash);
         let pause = Duration::from_millis(self.random.u64(1..500));
         let outage = if is_power_cut { self.draw_outage() } else { Duration::MIN };
@@ -389,8 +389,8 @@ impl Simulation {
         let LoadedState { placement, replayed, values } = read;
         let workers = placement.worker_count();
         let mut limits = self.plan.limits.clone();
-        limits.memory_bytes = match self.plan.sabotage {
-            PlantedBug::SharesNoMemory => limits.memory_bytes * self.plan.workers.end(),
+        limits.memory_bytes = match self.plan.mistake {
+            PlantedMistake::SharesNoMemory => limits.memory_bytes * self.plan.workers.end(),
             _ => self.memory_share(workers),
         };
         let board = &mut self.boards[index.0];
@@ -449,7 +449,7 @@ impl Simulation {
     /// Handles an event that has passed the leadership check or needs none.
     pub(super) fn dispatch(&mut self, board: BoardIndex, event: BoardEvent) {
         let now = self.boards[board.0].runtime(self.now);
-        let SimBoard { running, sabotaged, .. } = &mut self.boards[board.0];
+        let SimBoard { running, mistake_state, .. } = &mut self.boards[board.0];
         match (event, running) {
             (BoardEvent::Store(command), _) => self.handle_store(board, command),
             (BoardEvent::Member(input), _) => self.handle_member(board, input),
@@ -468,7 +468,7 @@ impl Simulation {
             (_, None) => {}
             (BoardEvent::Worker { worker, mut input }, Some(running)) => {
                 let working = running.machines.workers[worker.0].working_epoch();
-                sabotaged.note_delivery(self.plan.sabotage, worker, working, &mut input);
+                mistake_state.note_delivery(self.plan.mistake, worker, working, &mut input);
                 let outside = running.machines.deliver(now, RoutedInput::Worker(worker, input));
                 assert!(outside.is_none(), "every worker lives here");
                 self.schedule_run(board, worker);

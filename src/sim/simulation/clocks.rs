@@ -8,7 +8,7 @@ use fogfun_engine::time::{StartupClocks, downtime_ms};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{Simulation, WALL_MS};
 
 impl Simulation {
@@ -46,7 +46,7 @@ impl Simulation {
         let board = &mut self.boards[index.0];
         board.set_runtime(self.now, runtime);
         board.has_rebooted = false;
-        board.sabotaged.awaited_proof = stamp.proven;
+        board.mistake_state.awaited_proof = stamp.proven;
         if let Some(after_ms) = synchronised_after {
             self.schedule_for(index, self.now + Duration::from_millis(after_ms), BoardEvent::Synchronised);
         }
@@ -56,8 +56,8 @@ impl Simulation {
         let wall_ms = self.wall_ms(index);
         let board = &mut self.boards[index.0];
         let runtime = board.runtime(self.now);
-        if self.plan.sabotage == PlantedBug::AgesFreshData
-            && let Some(before) = board.sabotaged.awaited_proof.take()
+        if self.plan.mistake == PlantedMistake::AgesFreshData
+            && let Some(before) = board.mistake_state.awaited_proof.take()
         {
             let downtime = Duration::from_millis(downtime_ms(before, (runtime.as_millis(), wall_ms)));
             board.set_runtime(self.now, runtime + downtime);
@@ -76,7 +76,7 @@ impl Simulation {
         let mut readings = vec![(self.now, right)];
         if self.plan.faults.syncs_late && self.chance(2) {
             let unix_ms = unix_ms + self.random.u64(0..2 * JUMP_MS_MAX) - JUMP_MS_MAX;
-            let is_trusted = self.plan.sabotage == PlantedBug::TrustsGuess;
+            let is_trusted = self.plan.mistake == PlantedMistake::TrustsGuess;
             let guess = WallClock {
                 at,
                 unix_ms,

@@ -12,7 +12,7 @@ use fogfun_cluster::twins::{ConnectionDecision, TwinDetector};
 
 use super::boards::SimBoard;
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{Event, Simulation, below};
 
 /// The two boards with one identity, while the clone is in the rack.
@@ -49,7 +49,7 @@ impl Simulation {
         if self.twin_boards.is_some() && (is_frozen(one) || is_frozen(other)) {
             return false;
         }
-        if self.plan.sabotage == PlantedBug::SeeksTwinOnlyAtStart {
+        if self.plan.mistake == PlantedMistake::SeeksTwinOnlyAtStart {
             return self.id_of(one) != self.id_of(other);
         }
         let admissions = [self.hear(one, other), self.hear(other, one)];

@@ -9,7 +9,7 @@ use fogfun_store::part::{BaseChunk, IncomingDatabaseCopy};
 use fogfun_store::{BaseWriter, LogPosition};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{PipeId, Simulation};
 
 /// An incoming copy of a base.
@@ -95,8 +95,9 @@ impl Simulation {
         let last_position = position.clone();
         // Fails if the disk has failed, or if the part answers an abandoned request.
         let Ok(true) = now.copy.take(from_key, position, part) else { return };
-        let is_planted = matches!(self.plan.sabotage, PlantedBug::HalfACopy | PlantedBug::CopyBehindFold);
-        if now.copy.wanted().is_some() && self.plan.sabotage != PlantedBug::HalfACopy {
+        let is_planted =
+            matches!(self.plan.mistake, PlantedMistake::HalfACopy | PlantedMistake::CopyBehindFold);
+        if now.copy.wanted().is_some() && self.plan.mistake != PlantedMistake::HalfACopy {
             return self.ask_for_part(index);
         }
         let Some(mut base) = download.take().map(|download| download.copy.into_base()) else { return };

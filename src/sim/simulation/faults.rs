@@ -14,7 +14,7 @@ use fogfun_store::{LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::Worker;
 use fogfun_worker::io::{ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation};
 
 /// The faults of a board's environment, drawn from the seed. The default has none.
@@ -148,14 +148,15 @@ impl Simulation {
                 }
             }
         }
-        if self.plan.sabotage == PlantedBug::AnswersBeforeSync && matches!(event, StoreEvent::Appended { .. })
+        if self.plan.mistake == PlantedMistake::AnswersBeforeSync
+            && matches!(event, StoreEvent::Appended { .. })
         {
             return;
         }
         let at = self.arrival(PipeId::FromStore(index));
         if self.boards[index.0].member.is_none() {
             self.schedule_for(index, at, BoardEvent::Coordinator(CoordinatorInput::Store(event)));
-        } else if let Some(event) = self.sabotage_disk(index, event) {
+        } else if let Some(event) = self.plant_in_disk(index, event) {
             self.schedule_for(index, at, BoardEvent::Member(ReplicatedInput::Store(event).into()));
         }
     }
@@ -198,7 +199,7 @@ impl Simulation {
             disk.set_space(None);
             disk.set_read_only(false);
         }
-        disk.lie(self.plan.sabotage.lie());
+        disk.lie(self.plan.mistake.lie());
         if self.chance(self.plan.faults.rots_one_in) {
             disk.rot(self.random.u64(..));
         }
@@ -248,7 +249,7 @@ impl Simulation {
                 endpoint.restart();
                 failed(AttemptFailureKind::Unreachable, "redeployed")
             }
-            _ if is_late && self.plan.sabotage == PlantedBug::RepeatsSlowBatch => {
+            _ if is_late && self.plan.mistake == PlantedMistake::RepeatsSlowBatch => {
                 failed(AttemptFailureKind::Unreachable, "too slow")
             }
             _ if is_late => failed(AttemptFailureKind::TimedOut, "too slow"),
@@ -293,9 +294,9 @@ impl Simulation {
         items: &[ChannelItem],
     ) -> Instant {
         if items.iter().any(|item| matches!(item, ChannelItem::Barrier(_))) {
-            match self.plan.sabotage {
-                PlantedBug::BarrierOvertakes => return self.now,
-                PlantedBug::BarrierLags => return self.now + 4 * self.plan.delay_max,
+            match self.plan.mistake {
+                PlantedMistake::BarrierOvertakes => return self.now,
+                PlantedMistake::BarrierLags => return self.now + 4 * self.plan.delay_max,
                 _ => {}
             }
         }
@@ -303,7 +304,7 @@ impl Simulation {
     }
 
     /// Applies a planted mistake to a batch between workers.
-    pub(super) fn sabotage_channel(
+    pub(super) fn plant_in_channel(
         &mut self,
         index: BoardIndex,
         from: WorkerIndex,
@@ -311,7 +312,7 @@ impl Simulation {
         mut items: Vec<ChannelItem>,
     ) -> Vec<ChannelItem> {
         let board = &mut self.boards[index.0];
-        if let Some(astray) = board.sabotaged.channels.alter(self.plan.sabotage, from, to, &mut items) {
+        if let Some(astray) = board.mistake_state.channels.alter(self.plan.mistake, from, to, &mut items) {
             let elsewhere = (0..board.workers()).map(WorkerIndex).find(|other| ![from, to].contains(other));
             let worker = elsewhere.unwrap_or(to);
             let at = self.arrival(PipeId::Worker(index, from, worker));
@@ -322,15 +323,15 @@ impl Simulation {
     }
 
     /// Applies a planted mistake to bytes from the broker. The mistake may answer instead of the session.
-    pub(super) fn sabotage_wire(
+    pub(super) fn plant_in_wire(
         &mut self,
         board: BoardIndex,
         link: u64,
         connector: ConnectorIndex,
         bytes: Bytes,
     ) -> Bytes {
-        let wire = &mut self.boards[board.0].sabotaged.wire;
-        let (heard, answer) = wire.receive(self.plan.sabotage, connector, bytes);
+        let wire = &mut self.boards[board.0].mistake_state.wire;
+        let (heard, answer) = wire.receive(self.plan.mistake, connector, bytes);
         if !answer.is_empty() {
             let at = self.arrival(PipeId::ToBroker(link));
             self.schedule_at(at, Event::Broker(BrokerInput::Received { connection: link, bytes: answer }));
@@ -339,13 +340,13 @@ impl Simulation {
     }
 
     /// Applies a planted mistake to an input of the broker.
-    pub(super) fn sabotage_sent(&self, input: BrokerInput) -> BrokerInput {
+    pub(super) fn plant_in_sent(&self, input: BrokerInput) -> BrokerInput {
         match input {
             BrokerInput::Received { connection, bytes }
-                if self.plan.sabotage == PlantedBug::ResendsWithDup
+                if self.plan.mistake == PlantedMistake::ResendsWithDup
                     && !self.clients.iter().any(|(client, _)| *client == connection) =>
             {
-                let bytes = self.boards[0].sabotaged.wire.with_dup(connection, &bytes);
+                let bytes = self.boards[0].mistake_state.wire.with_dup(connection, &bytes);
                 BrokerInput::Received { connection, bytes }
             }
             input => input,
@@ -360,20 +361,22 @@ impl Simulation {
         connector: ConnectorIndex,
         bytes: &[u8],
     ) {
-        if self.plan.sabotage == PlantedBug::ResendsWithDup {
-            self.boards[board.0].sabotaged.wire.note_sent(link, bytes);
+        if self.plan.mistake == PlantedMistake::ResendsWithDup {
+            self.boards[board.0].mistake_state.wire.note_sent(link, bytes);
         }
-        if self.plan.sabotage != PlantedBug::HearsOldSession {
+        if self.plan.mistake != PlantedMistake::HearsOldSession {
             return;
         }
-        let bytes = self.boards[board.0].sabotaged.wire.stale_answers(connector, bytes);
+        let bytes = self.boards[board.0].mistake_state.wire.stale_answers(connector, bytes);
         if !bytes.is_empty() {
             self.schedule_at(self.now, Event::FromBroker { link, bytes });
         }
     }
 
     pub(super) fn answer_before_sync(&mut self, board: BoardIndex, command: &StoreCommand) {
-        if self.plan.sabotage == PlantedBug::AnswersBeforeSync && matches!(command, StoreCommand::Append(_)) {
+        if self.plan.mistake == PlantedMistake::AnswersBeforeSync
+            && matches!(command, StoreCommand::Append(_))
+        {
             let event = StoreEvent::Appended { synced: u64::MAX, log: LogFill::Room };
             self.schedule_for(board, self.now, BoardEvent::Coordinator(CoordinatorInput::Store(event)));
         }

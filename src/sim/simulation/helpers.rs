@@ -20,7 +20,7 @@ use fogfun_worker::CRASHES_MAX;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{PipeId, Simulation};
 
 /// The part of a board's process that exists only with `--compute`.
@@ -116,7 +116,7 @@ impl Simulation {
         };
         let earlier = self.tampering.replies.insert((index, ticket.number), (ticket, outcome.clone()));
         if let Some((old, outcome)) = earlier.filter(|(old, _)| old.term < ticket.term && self.may_fail()) {
-            let old = if self.plan.sabotage == PlantedBug::TakesOlderTerm { ticket } else { old };
+            let old = if self.plan.mistake == PlantedMistake::TakesOlderTerm { ticket } else { old };
             self.receive_reply(index, from, old, outcome);
         }
         if self.chance(REPEATS_ONE_IN) {
@@ -143,10 +143,10 @@ impl Simulation {
         }
         let Some((name, has_arrived)) = called.get_mut(&ticket.number) else { return };
         let mistake = match std::mem::replace(has_arrived, true) {
-            true => PlantedBug::TakesReplyTwice,
-            false => PlantedBug::TakesLateReply,
+            true => PlantedMistake::TakesReplyTwice,
+            false => PlantedMistake::TakesLateReply,
         };
-        if is_ignored && self.plan.sabotage == mistake {
+        if is_ignored && self.plan.mistake == mistake {
             ghosts.insert(name.clone(), outcome);
         }
     }
@@ -214,7 +214,7 @@ impl Simulation {
         if index.0 + 1 < self.boards.len() || !self.plan.seed.is_multiple_of(3) {
             return message;
         }
-        let module = if self.plan.sabotage == PlantedBug::TakesOtherModule { MODULE } else { MODULE + 1 };
+        let module = if self.plan.mistake == PlantedMistake::TakesOtherModule { MODULE } else { MODULE + 1 };
         match message {
             SchedulerMessage::Offer(offer) => SchedulerMessage::Offer(CapacityOffer { module, ..offer }),
             SchedulerMessage::Reply(ticket, _) => {

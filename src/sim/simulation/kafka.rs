@@ -13,7 +13,7 @@ use fogfun_core::connector::io::{
 };
 use fogfun_core::value::key_group::Placement;
 use fogfun_flink::FlinkConfig;
-use fogfun_kafka::fake_broker::{BROKERS, FakeKafka, PORT, PRODUCE, PlantedMistake, RequestContext};
+use fogfun_kafka::fake_broker::{BROKERS, FakeKafka, KafkaMistake, PORT, PRODUCE, RequestContext};
 use fogfun_worker::io::WorkerInput;
 
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, WALL_MS, below};
@@ -123,7 +123,7 @@ impl Simulation {
                 let mut request = KafkaRequest { link, bytes, broker, has_waited: false };
                 if self.draws_kafka_fault(is_produce) {
                     self.counts.disconnects += 1;
-                    if is_produce && self.kafka.kafka.mistake == Some(PlantedMistake::OverlapsBatches) {
+                    if is_produce && self.kafka.kafka.mistake == Some(KafkaMistake::OverlapsBatches) {
                         self.acknowledge_early(&request);
                         request.link = 0;
                     } else {
@@ -164,7 +164,7 @@ impl Simulation {
             let bytes = answer.frame.split_to(count);
             self.pass_from_kafka(link, |connection| ConnectorInput::Received { connection, bytes });
         }
-        if self.kafka.kafka.mistake == Some(PlantedMistake::IgnoresIntake) && answer.wait_ms == 0 {
+        if self.kafka.kafka.mistake == Some(KafkaMistake::IgnoresIntake) && answer.wait_ms == 0 {
             (0..100).for_each(|_| self.pass_from_kafka(link, |_| ConnectorInput::Intake(IntakeState::Open)));
         }
     }

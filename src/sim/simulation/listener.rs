@@ -19,7 +19,7 @@ use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
-use super::sabotage::{ListenerMistake, PlantedBug};
+use super::planted_mistakes::{ListenerMistake, PlantedMistake};
 use super::{BoardEvent, BoardIndex, Event, PipeId, Simulation, below};
 use crate::device::Device;
 
@@ -219,8 +219,10 @@ impl Simulation {
             SocketCommand::Admit { connection, .. } => {
                 let event = self.listener_event(ListenerInput::Admitted { connection, is_login_right: true });
                 let held = LeaderAction::Admit { event: Box::new(event), is_late: self.is_succeeded(board) };
-                return match self.plan.sabotage {
-                    PlantedBug::Listener(ListenerMistake::AnswersFromOldSession) => self.release(board, held),
+                return match self.plan.mistake {
+                    PlantedMistake::Listener(ListenerMistake::AnswersFromOldSession) => {
+                        self.release(board, held)
+                    }
                     _ => self.confirm(board, held),
                 };
             }
@@ -237,12 +239,13 @@ impl Simulation {
                 if socket.held_bytes > HELD_BYTES_MAX {
                     self.boards[board.0].watch.violation("a socket holds too many bytes".to_owned());
                 }
-                let bytes = self.sabotage_answers(link, bytes);
+                let bytes = self.plant_in_answers(link, bytes);
                 let at = self.arrival(PipeId::FromBroker(link));
                 self.schedule_at(at, Event::FromBroker { link, bytes });
             }
             SocketCommand::Drain { .. } => {
-                let is_early = self.plan.sabotage == PlantedBug::Listener(ListenerMistake::IgnoresFullSocket);
+                let is_early =
+                    self.plan.mistake == PlantedMistake::Listener(ListenerMistake::IgnoresFullSocket);
                 let at = if is_early { self.now } else { self.arrival(PipeId::FromBroker(link)) };
                 self.tell_listener(board, at, ListenerInput::Drained { connection });
             }
@@ -302,7 +305,7 @@ impl Simulation {
     ) {
         let runtime = self.boards[board.0].runtime(self.now);
         let is_standby_older = self.random.u8(0..4) == 0;
-        let reached = if self.plan.sabotage == PlantedBug::Listener(ListenerMistake::AdmitsOutdated) {
+        let reached = if self.plan.mistake == PlantedMistake::Listener(ListenerMistake::AdmitsOutdated) {
             FirstContactTime::At(runtime)
         } else if is_standby_older {
             FirstContactTime::Before(runtime)
@@ -340,7 +343,7 @@ impl Simulation {
 
     /// The packets in these bytes, if this mistake is planted and the link is that of a plain publisher.
     fn packets_for(&self, mistake: ListenerMistake, link: u64, bytes: &[u8]) -> Option<Vec<Packet>> {
-        if self.plan.sabotage != PlantedBug::Listener(mistake) {
+        if self.plan.mistake != PlantedMistake::Listener(mistake) {
             return None;
         }
         let device = self.listener.device_at(link);
@@ -364,7 +367,7 @@ impl Simulation {
         }
     }
 
-    fn sabotage_answers(&self, link: u64, bytes: Bytes) -> Bytes {
+    fn plant_in_answers(&self, link: u64, bytes: Bytes) -> Bytes {
         let is_ack = |packet: &Packet| matches!(packet, Packet::PubAck { .. });
         if let Some(packets) = self.packets_for(ListenerMistake::AcknowledgesAtReading, link, &bytes) {
             return encode(packets.iter().filter(|packet| !is_ack(packet)));

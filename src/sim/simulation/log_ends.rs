@@ -116,7 +116,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::sabotage::PlantedBug;
+    use crate::simulation::planted_mistakes::PlantedMistake;
     use crate::workload::SimulationCase;
 
     /// Otherwise the planted mistake would be "found" whether or not it has any effect.
@@ -124,8 +124,8 @@ mod tests {
     fn a_lost_log_end_costs_nothing_unless_a_mistake_is_planted() {
         let losses = (0..12).map(|seed| {
             let case = SimulationCase {
-                sabotage: PlantedBug::None,
-                ..SimulationCase::planted(seed, PlantedBug::ForgetsLogEnd)
+                mistake: PlantedMistake::None,
+                ..SimulationCase::planted(seed, PlantedMistake::ForgetsLogEnd)
             };
             case.run().unwrap_or_else(|error| panic!("seed {seed}: {error}")).counts.log_ends_lost
         });

@@ -30,7 +30,7 @@ use fogfun_worker::io::{ConnectorIndex, OperationNumber, WorkerIndex, WorkerInpu
 
 use super::copying::DatabaseDownload;
 use super::event::{BoardEvent, BoardIndex, PeerMessage};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{PipeId, Simulation};
 
 /// The state machines that a board's process runs only in a cluster.
@@ -123,7 +123,7 @@ impl Simulation {
         if start.raft.lost_end.is_some() && self.counts.log_ends_lost == 0 {
             self.boards[index.0].watch.violation("a log counts as damaged, and has lost nothing".to_owned());
         }
-        self.sabotage_start(&mut start);
+        self.plant_in_start(&mut start);
         // The restarted board may have been the only one that knew the latest runtime time.
         self.shown_ms = 0;
         let boards = self.plan.boards;
@@ -162,7 +162,7 @@ impl Simulation {
         open: impl FnOnce(SimDisk, SimBase, StoreLimits, u64) -> Result<(S, RecoveredState), OpenError>,
     ) -> (S, RecoveredState) {
         let board = &mut self.boards[index.0];
-        board.disk.lie(self.plan.sabotage.lie_at_start());
+        board.disk.lie(self.plan.mistake.lie_at_start());
         let disk = board.disk.clone();
         let base = board.base.clone();
         let entropy = self.random.u64(..);
@@ -177,7 +177,7 @@ impl Simulation {
         if let MemberInput::Replicated(ReplicatedInput::Coordinator(StoreCommand::Append(entries))) = &input {
             self.boards[index.0].watch.handed(entries.clone());
         }
-        if let Some(input) = self.sabotage_member_input(index, input)
+        if let Some(input) = self.plant_in_member_input(index, input)
             && let Some(member) = &mut self.boards[index.0].member
         {
             member.machine.handle_input(self.now, input);
@@ -207,8 +207,8 @@ impl Simulation {
         let board = &mut self.boards[index.0];
         let (Some(member), store) = (&mut board.member, &board.store) else { return };
         if member.poll_timeout() <= now {
-            let status = || match self.plan.sabotage {
-                PlantedBug::HidesDamage => None,
+            let status = || match self.plan.mistake {
+                PlantedMistake::HidesDamage => None,
                 _ => store.as_ref().map(Store::status),
             };
             member.machine.handle_timeout(now, wall_ms, status);
@@ -222,7 +222,7 @@ impl Simulation {
             if self.draws_crash(board, self.plan.crash_one_in) {
                 return self.crash(board);
             }
-            if let Some(output) = self.sabotage_member(board, output) {
+            if let Some(output) = self.plant_in_member(board, output) {
                 self.carry_out(board, output);
             }
             if self.chance(self.plan.faults.freezes_one_in) {
@@ -369,11 +369,11 @@ impl Simulation {
         member.lead = Some((term, up_to));
         let mut recovered = store.read(up_to, &mut |key, value| read.take(key, value));
         handoff.adopt(&mut recovered);
-        if self.plan.sabotage == PlantedBug::IdsAgain {
+        if self.plan.mistake == PlantedMistake::IdsAgain {
             recovered.ids = 0;
         }
-        let continued = match self.plan.sabotage {
-            PlantedBug::ForgetsTime => None,
+        let continued = match self.plan.mistake {
+            PlantedMistake::ForgetsTime => None,
             _ => handoff.runtime.read(self.now),
         };
         self.start_clock(index, continued, &mut recovered.time);
@@ -391,12 +391,12 @@ impl Simulation {
         match event {
             // Two mistakes that may be planted.
             BoardEvent::Worker { input: WorkerInput::Connector { .. }, .. }
-                if self.plan.sabotage == PlantedBug::ConnectsLate =>
+                if self.plan.mistake == PlantedMistake::ConnectsLate =>
             {
                 false
             }
             BoardEvent::Worker { input: WorkerInput::Admin { .. }, .. }
-                if self.plan.sabotage == PlantedBug::AnswersAlone =>
+                if self.plan.mistake == PlantedMistake::AnswersAlone =>
             {
                 false
             }

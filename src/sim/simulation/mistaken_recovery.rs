@@ -135,7 +135,7 @@ const CUT_OFF_MS_MAX: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::sabotage::PlantedBug;
+    use crate::simulation::planted_mistakes::PlantedMistake;
     use crate::workload::SimulationCase;
 
     /// Otherwise the planted mistake would be "found" whether or not it has any effect.
@@ -143,8 +143,8 @@ mod tests {
     fn the_majority_wins_unless_a_mistake_is_planted() {
         for seed in 0..crate::effort::quick_or_thorough(2, 10) {
             let case = SimulationCase {
-                sabotage: PlantedBug::None,
-                ..SimulationCase::planted(seed, PlantedBug::MistakeWins)
+                mistake: PlantedMistake::None,
+                ..SimulationCase::planted(seed, PlantedMistake::MistakeWins)
             };
             assert_eq!(case.run().err(), None, "seed {seed}");
         }

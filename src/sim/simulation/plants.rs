@@ -14,59 +14,63 @@ use fogfun_worker::io::WorkerInput;
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::{ListenerMistake, PlantedBug};
+use super::planted_mistakes::{ListenerMistake, PlantedMistake};
 
 impl Simulation {
     /// Alters the state that a member reads at its start.
-    pub(super) fn sabotage_start(&self, start: &mut MemberStart) {
-        match self.plan.sabotage {
-            PlantedBug::PositionWithoutTerm => start.raft.folded.position.term = 1,
-            PlantedBug::ForgetsLogEnd => start.raft.lost_end = None,
-            PlantedBug::VoteFreed => start.raft.term_and_vote = TermAndVote::default(),
+    pub(super) fn plant_in_start(&self, start: &mut MemberStart) {
+        match self.plan.mistake {
+            PlantedMistake::PositionWithoutTerm => start.raft.folded.position.term = 1,
+            PlantedMistake::ForgetsLogEnd => start.raft.lost_end = None,
+            PlantedMistake::VoteFreed => start.raft.term_and_vote = TermAndVote::default(),
             _ => {}
         }
     }
 
     /// Alters a store event on its way to the member. Returns `None` if the mistake drops it.
-    pub(super) fn sabotage_disk(&mut self, index: BoardIndex, event: StoreEvent) -> Option<StoreEvent> {
+    pub(super) fn plant_in_disk(&mut self, index: BoardIndex, event: StoreEvent) -> Option<StoreEvent> {
         let board = &mut self.boards[index.0];
-        match (self.plan.sabotage, &event) {
-            (PlantedBug::SaysBeforeSync, StoreEvent::Appended { .. }) => return None,
-            (PlantedBug::PublishesOwnSync | PlantedBug::AcksAlone, StoreEvent::Appended { synced, .. }) => {
+        match (self.plan.mistake, &event) {
+            (PlantedMistake::SaysBeforeSync, StoreEvent::Appended { .. }) => return None,
+            (
+                PlantedMistake::PublishesOwnSync | PlantedMistake::AcksAlone,
+                StoreEvent::Appended { synced, .. },
+            ) => {
                 let lead = board.member.as_ref().and_then(|member| member.lead);
                 let has_all = |(_, covered)| covered + board.watch.waiting() as u64 <= *synced;
                 if board.watch.waiting() > 0 && lead.is_some_and(has_all) {
-                    match self.plan.sabotage {
-                        PlantedBug::AcksAlone => self.report_records(index),
+                    match self.plan.mistake {
+                        PlantedMistake::AcksAlone => self.report_records(index),
                         _ => self.report_committed(index),
                     }
                 }
             }
-            (_, StoreEvent::Folded { complete, .. }) => board.sabotaged.has_folded = *complete,
+            (_, StoreEvent::Folded { complete, .. }) => board.mistake_state.has_folded = *complete,
             _ => {}
         }
         Some(event)
     }
 
     /// Alters an input of a member. Returns `None` if the mistake drops it.
-    pub(super) fn sabotage_member_input(
+    pub(super) fn plant_in_member_input(
         &mut self,
         board: BoardIndex,
         mut input: MemberInput,
     ) -> Option<MemberInput> {
-        match (self.plan.sabotage, &mut input) {
-            (PlantedBug::RecoveredAndBack, MemberInput::Received { frame: Frame::MemberList(list), .. })
-                if self.is_left(board, list) =>
-            {
+        match (self.plan.mistake, &mut input) {
+            (
+                PlantedMistake::RecoveredAndBack,
+                MemberInput::Received { frame: Frame::MemberList(list), .. },
+            ) if self.is_left(board, list) => {
                 self.recovery.returning.remove(&board);
                 return None;
             }
-            (PlantedBug::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
+            (PlantedMistake::MistakeWins, MemberInput::Received { frame: Frame::MemberList(list), .. }) => {
                 list.began_ago_ms = None
             }
-            (PlantedBug::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
+            (PlantedMistake::ServesWithoutBroker, MemberInput::Probed { sessions, .. }) => *sessions = 0,
             (
-                PlantedBug::ServesWithoutBroker | PlantedBug::ServesWithoutFunctions,
+                PlantedMistake::ServesWithoutBroker | PlantedMistake::ServesWithoutFunctions,
                 MemberInput::Unreachable(obstacles),
             ) => obstacles.clear(),
             _ => {}
@@ -75,25 +79,25 @@ impl Simulation {
     }
 
     /// Alters an output of a member. Returns `None` if the mistake drops it.
-    pub(super) fn sabotage_member(
+    pub(super) fn plant_in_member(
         &mut self,
         board: BoardIndex,
         mut output: MemberOutput,
     ) -> Option<MemberOutput> {
-        match (self.plan.sabotage, &mut output) {
-            (PlantedBug::CommitsAsFollower, MemberOutput::Restart(RestartReason::Deposed)) => {
+        match (self.plan.mistake, &mut output) {
+            (PlantedMistake::CommitsAsFollower, MemberOutput::Restart(RestartReason::Deposed)) => {
                 self.report_committed(board);
                 let event = BoardEvent::End { is_undisturbed: false };
                 self.schedule_for(board, self.now + Duration::from_millis(100), event);
                 return None;
             }
             (
-                PlantedBug::Listener(ListenerMistake::ServesWithoutMajority),
+                PlantedMistake::Listener(ListenerMistake::ServesWithoutMajority),
                 MemberOutput::Restart(RestartReason::Deposed),
             ) => return None,
-            (PlantedBug::WaitsForEver, MemberOutput::Restart(RestartReason::Recheck)) => return None,
+            (PlantedMistake::WaitsForEver, MemberOutput::Restart(RestartReason::Recheck)) => return None,
             (
-                PlantedBug::LateYes,
+                PlantedMistake::LateYes,
                 MemberOutput::Send {
                     frame: Frame::Raft(RaftMessage { rpc: Rpc::AppendAck { round, .. }, .. }),
                     ..
@@ -103,31 +107,34 @@ impl Simulation {
         }
         match output {
             MemberOutput::Replicated(output) => {
-                self.sabotage_replicated(board, output).map(MemberOutput::Replicated)
+                self.plant_in_replicated(board, output).map(MemberOutput::Replicated)
             }
             _ => Some(output),
         }
     }
 
-    fn sabotage_replicated(
+    fn plant_in_replicated(
         &mut self,
         board: BoardIndex,
         mut output: ReplicatedOutput,
     ) -> Option<ReplicatedOutput> {
-        match (self.plan.sabotage, &mut output) {
-            (PlantedBug::PublishesOwnSync, ReplicatedOutput::Coordinator(StoreEvent::Appended { .. })) => {
+        match (self.plan.mistake, &mut output) {
+            (
+                PlantedMistake::PublishesOwnSync,
+                ReplicatedOutput::Coordinator(StoreEvent::Appended { .. }),
+            ) => {
                 return None;
             }
-            (PlantedBug::SaysBeforeSync, ReplicatedOutput::Store(StoreCommand::Write { .. })) => {
+            (PlantedMistake::SaysBeforeSync, ReplicatedOutput::Store(StoreCommand::Write { .. })) => {
                 let event = StoreEvent::Appended { synced: 0, log: LogFill::Room };
                 self.schedule_for(board, self.now, BoardEvent::Member(ReplicatedInput::Store(event).into()));
             }
             (
-                PlantedBug::FoldsUncommitted,
+                PlantedMistake::FoldsUncommitted,
                 ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to }),
             ) => *up_to = u64::MAX,
             (
-                PlantedBug::PassesCheckpoint,
+                PlantedMistake::PassesCheckpoint,
                 ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to }),
             ) => {
                 let status = self.boards[board.0]
@@ -136,7 +143,7 @@ impl Simulation {
                     .and_then(|cluster_machines| cluster_machines.membership().status());
                 *up_to = status.map_or(*up_to, |status| status.committed);
             }
-            (PlantedBug::ChangesBase, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. }))
+            (PlantedMistake::ChangesBase, ReplicatedOutput::Store(StoreCommand::FoldUpTo { .. }))
                 if board == BoardIndex(0) =>
             {
                 let mut base = self.boards[0].base.clone();
@@ -147,10 +154,10 @@ impl Simulation {
                 }
             }
             (
-                PlantedBug::FoldsBelowStart,
+                PlantedMistake::FoldsBelowStart,
                 ReplicatedOutput::Coordinator(StoreEvent::Folded { complete, .. }),
             ) => {
-                *complete = self.boards[board.0].sabotaged.has_folded;
+                *complete = self.boards[board.0].mistake_state.has_folded;
             }
             _ => {}
         }
@@ -170,7 +177,7 @@ impl Simulation {
     }
 
     fn report_records(&mut self, board: BoardIndex) {
-        for (worker, connector, record) in std::mem::take(&mut self.boards[board.0].sabotaged.records) {
+        for (worker, connector, record) in std::mem::take(&mut self.boards[board.0].mistake_state.records) {
             self.send_to_worker(board, worker, WorkerInput::Synced { connector, record });
         }
     }

@@ -15,7 +15,7 @@ use fogfun_http::config::HttpConfig;
 use fogfun_http::connector::{AcceptRequest, CommitNotice, PostedRecord};
 use fogfun_worker::io::WorkerInput;
 
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{BoardEvent, BoardIndex, Simulation};
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Simulation {
         let (Some(record), Some(board)) = (self.posts.open.get(&number).cloned(), self.serving()) else {
             return;
         };
-        if self.plan.sabotage == PlantedBug::AnswersPostsEarly {
+        if self.plan.mistake == PlantedMistake::AnswersPostsEarly {
             self.posts.open.remove(&number);
         }
         let worker = Placement::new(self.boards[board.0].workers()).owner(record.target.key_group());

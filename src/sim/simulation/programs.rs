@@ -15,7 +15,7 @@ use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
 
 use super::Simulation;
 use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 
 /// A supervisor and its processes.
 pub(super) struct Programs {
@@ -49,7 +49,7 @@ impl Simulation {
             self.start_programs(host, SupervisorRole::NodeWithReplicas);
             self.find_replicas(board);
         }
-        if self.plan.sabotage == PlantedBug::BlamesBystanders && call.kind != CallKind::Probe {
+        if self.plan.mistake == PlantedMistake::BlamesBystanders && call.kind != CallKind::Probe {
             call.kind = CallKind::Ordinary;
         }
         self.supervise(host, SupervisorInput::Call(Caller::Worker(worker), call));
@@ -83,7 +83,9 @@ impl Simulation {
 
     pub(super) fn supervise(&mut self, host: SupervisorHost, input: SupervisorInput) {
         let input = match input {
-            SupervisorInput::Broke(attempt, text) if self.plan.sabotage == PlantedBug::BlamesBystanders => {
+            SupervisorInput::Broke(attempt, text)
+                if self.plan.mistake == PlantedMistake::BlamesBystanders =>
+            {
                 SupervisorInput::Attempted(
                     attempt,
                     CallOutcome::Failed { failure: AttemptFailureKind::Broken, text },
@@ -136,7 +138,7 @@ impl Simulation {
                 SupervisorHost::Board(board),
             ) => {
                 if let CallOutcome::Failed { failure: failure @ AttemptFailureKind::Hung, .. } = &mut outcome
-                    && self.plan.sabotage == PlantedBug::BlamesNoMessage
+                    && self.plan.mistake == PlantedMistake::BlamesNoMessage
                 {
                     *failure = AttemptFailureKind::TimedOut;
                 }
@@ -160,7 +162,7 @@ impl Simulation {
     }
 
     fn start_process(&mut self, host: SupervisorHost, number: ProcessNumber) {
-        let stays_hung = self.plan.sabotage == PlantedBug::KeepsHungProgram;
+        let stays_hung = self.plan.mistake == PlantedMistake::KeepsHungProgram;
         let process = self.process(host, number);
         let life = process.life + 1;
         let is_blocked = process.is_blocked && stays_hung;

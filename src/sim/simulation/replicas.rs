@@ -9,8 +9,8 @@ use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_supervisor::{AttemptNumber, Caller, ProbeResult, ReplicaUrls, SupervisorInput, SupervisorRole};
 
 use super::event::{BoardEvent, BoardIndex, ProgramEvent, SupervisorHost};
+use super::planted_mistakes::PlantedMistake;
 use super::programs::{Programs, unreachable};
-use super::sabotage::PlantedBug;
 use super::{Event, Simulation, below};
 
 #[derive(Default)]
@@ -80,7 +80,7 @@ impl Simulation {
         let took = if replica.outage == Some(Outage::NoPower) { PROBE_TIME_MAX } else { LATENCY };
         let result = match replica.outage {
             None => obstacle.map_or(ProbeResult::Passed, ProbeResult::Refused),
-            Some(Outage::NoPower) if self.plan.sabotage == PlantedBug::TrustsSilentReplica => {
+            Some(Outage::NoPower) if self.plan.mistake == PlantedMistake::TrustsSilentReplica => {
                 ProbeResult::Passed
             }
             Some(Outage::NoPower | Outage::Killed) => ProbeResult::Unanswered("no answer".to_owned()),

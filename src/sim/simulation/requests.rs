@@ -15,7 +15,7 @@ use fogfun_http::egress::{
 use fogfun_worker::io::WorkerInput;
 use hyper::{Response, StatusCode};
 
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{BoardEvent, BoardIndex, Event, Simulation};
 use crate::web_server::{EgressMistake, WebServer};
 
@@ -79,7 +79,7 @@ impl Simulation {
             );
         }
         let question_ends = request.question_ends.unwrap_or(Instant::MAX);
-        let request = self.sabotage_request(asker, request.clone());
+        let request = self.plant_in_request(asker, request.clone());
         let mut sent = WebRequest { url, request, asker: Some(asker) };
         let mut arrival = Some(soon);
         if self.chance(self.plan.faults.endpoint_fails_one_in) {
@@ -149,9 +149,11 @@ impl Simulation {
         }
         let is_silence =
             matches!(&outcome, RequestOutcome::Failed(failure) if failure.cause == FailureCause::Unanswered);
-        match self.plan.sabotage {
-            PlantedBug::Http(EgressMistake::TrustsSilence) if is_silence => outcome = RequestOutcome::Taken,
-            PlantedBug::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
+        match self.plan.mistake {
+            PlantedMistake::Http(EgressMistake::TrustsSilence) if is_silence => {
+                outcome = RequestOutcome::Taken
+            }
+            PlantedMistake::CallsSilenceRejected if is_silence => outcome = judged(400, None, Bytes::new()),
             _ => {}
         }
         let input = WorkerInput::DriverMessage {
@@ -161,10 +163,10 @@ impl Simulation {
         self.schedule_for(board, at, BoardEvent::Worker { worker: self.owner(board, connector), input });
     }
 
-    fn sabotage_request(&self, asker: RequestOrigin, mut request: OutgoingRequest) -> OutgoingRequest {
-        match (self.plan.sabotage, &mut request.key) {
-            (PlantedBug::Http(EgressMistake::RenewsKey), Some(key)) => *key += &asker.start.to_string(),
-            (PlantedBug::Http(EgressMistake::SharesTimes), None) => {
+    fn plant_in_request(&self, asker: RequestOrigin, mut request: OutgoingRequest) -> OutgoingRequest {
+        match (self.plan.mistake, &mut request.key) {
+            (PlantedMistake::Http(EgressMistake::RenewsKey), Some(key)) => *key += &asker.start.to_string(),
+            (PlantedMistake::Http(EgressMistake::SharesTimes), None) => {
                 let text = String::from_utf8_lossy(&request.body).into_owned();
                 let in_seconds = |line: &str| format!("{}000000000\n", &line[..line.len() - 9]);
                 request.body = text.lines().map(in_seconds).collect::<String>().into();

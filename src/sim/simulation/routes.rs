@@ -17,7 +17,7 @@ use fogfun_mqtt::listener::io::SocketCommand;
 use fogfun_worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{BoardEvent, BoardIndex, BrokerConnection, Event, PipeId, SimBoard, Simulation};
 
 impl Simulation {
@@ -25,7 +25,7 @@ impl Simulation {
     pub(super) fn send(&mut self, board: BoardIndex, delivery: RoutedInput) {
         match delivery {
             RoutedInput::Worker(to, WorkerInput::Channel { from, items }) => {
-                let items = self.sabotage_channel(board, from, to, items);
+                let items = self.plant_in_channel(board, from, to, items);
                 let at = self.arrival_of_items(board, from, to, &items);
                 let input = WorkerInput::Channel { from, items };
                 self.schedule_for(board, at, BoardEvent::Worker { worker: to, input });
@@ -33,7 +33,7 @@ impl Simulation {
             RoutedInput::Worker(to, input) => self.send_to_worker(board, to, input),
             // A planted mistake: the workers never learn that the log is full.
             RoutedInput::EveryWorker(Broadcast::LogFull(_))
-                if self.plan.sabotage == PlantedBug::IgnoresFullLog => {}
+                if self.plan.mistake == PlantedMistake::IgnoresFullLog => {}
             RoutedInput::EveryWorker(broadcast) => {
                 for worker in 0..self.boards[board.0].workers() {
                     self.send_to_worker(board, WorkerIndex(worker), WorkerInput::Broadcast(broadcast));
@@ -63,26 +63,26 @@ impl Simulation {
         let (from, input) = match input {
             CoordinatorInput::Section { worker, epoch, sections } => {
                 let board = &mut self.boards[index.0];
-                let sections = board.sabotaged.sections(self.plan.sabotage, worker, sections);
+                let sections = board.mistake_state.sections(self.plan.mistake, worker, sections);
                 board.watch.section(epoch, board.workers(), sections.is_empty());
                 (worker, CoordinatorInput::Section { worker, epoch, sections })
             }
             CoordinatorInput::SessionEntry { worker, connector, number, .. } => {
-                match self.plan.sabotage {
-                    PlantedBug::TellsRecordsBeforeSync => {
+                match self.plan.mistake {
+                    PlantedMistake::TellsRecordsBeforeSync => {
                         self.send_to_worker(index, worker, WorkerInput::Synced { connector, record: number });
                     }
-                    PlantedBug::AcksAlone => {
-                        self.boards[index.0].sabotaged.records.push((worker, connector, number))
+                    PlantedMistake::AcksAlone => {
+                        self.boards[index.0].mistake_state.records.push((worker, connector, number))
                     }
                     _ => {}
                 }
                 (worker, input)
             }
             CoordinatorInput::Activity { worker, mut activity } => {
-                match self.plan.sabotage {
-                    PlantedBug::DefersAwaited => activity.is_deferrable = !activity.has_result,
-                    PlantedBug::ForgetsLateCut if activity.is_deferrable && !activity.urgent => {
+                match self.plan.mistake {
+                    PlantedMistake::DefersAwaited => activity.is_deferrable = !activity.has_result,
+                    PlantedMistake::ForgetsLateCut if activity.is_deferrable && !activity.urgent => {
                         activity.first_effect = None
                     }
                     _ => {}
@@ -118,7 +118,7 @@ impl Simulation {
                     let protocol = config.broker.protocol;
                     self.boards[board.0].watch.transmitted(connector, name, protocol, &bytes);
                     self.answer_from_old_session(board, link, connector, &bytes);
-                    let bytes = self.sabotage_session(link, connector, bytes);
+                    let bytes = self.plant_in_session(link, connector, bytes);
                     let at = self.arrival(PipeId::ToBroker(link));
                     let input = BrokerInput::Received { connection: link, bytes };
                     self.schedule_at(at, Event::Broker(input));
@@ -144,8 +144,8 @@ impl Simulation {
             ShellRequest::Operate { number, operation, request } => {
                 let is_late = self.is_succeeded(board);
                 let held = LeaderAction::Operate { worker, number, operation, request, is_late };
-                match self.plan.sabotage {
-                    PlantedBug::OperatesAfterUnknown => self.release(board, held),
+                match self.plan.mistake {
+                    PlantedMistake::OperatesAfterUnknown => self.release(board, held),
                     _ => self.confirm(board, held),
                 }
             }
@@ -156,7 +156,7 @@ impl Simulation {
                 }
             }
             ShellRequest::Event { kind: AlarmKind::ReleaseUnproven, .. }
-                if self.plan.sabotage == PlantedBug::HidesLosses => {}
+                if self.plan.mistake == PlantedMistake::HidesLosses => {}
             ShellRequest::Event { kind, text } => {
                 self.logged.entry(kind.as_str()).or_default().push(text.to_string())
             }
@@ -263,7 +263,7 @@ impl Simulation {
         let connector = *connector;
         let connection = *connection;
         let worker = self.owner(board, connector);
-        let bytes = self.sabotage_wire(board, link, connector, bytes);
+        let bytes = self.plant_in_wire(board, link, connector, bytes);
         if let SimBoard { running: Some(running), watch, .. } = &mut self.boards[board.0] {
             let protocol = self.application.at_brokers[connector.0].broker.protocol;
             watch.received(connector, running.machines.workers[worker.0].working_epoch(), protocol, &bytes);

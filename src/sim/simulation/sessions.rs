@@ -10,7 +10,7 @@ use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_worker::io::{ConnectorIndex, SessionCleanupRequest, WorkerIndex, WorkerInput};
 
 use super::event::{BoardEvent, BoardIndex};
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{Event, Simulation};
 
 impl Simulation {
@@ -93,7 +93,7 @@ impl Simulation {
         worker: WorkerIndex,
         leaving: Box<SessionCleanupRequest>,
     ) {
-        if self.plan.sabotage == PlantedBug::TrustsFormer || self.random.bool() {
+        if self.plan.mistake == PlantedMistake::TrustsFormer || self.random.bool() {
             return;
         }
         for former in leaving.formers.get::<Vec<SessionToDiscard>>().into_iter().flatten() {
@@ -104,11 +104,11 @@ impl Simulation {
     }
 
     /// Applies a planted mistake to the bytes that a session sends.
-    pub(super) fn sabotage_session(&mut self, link: u64, connector: ConnectorIndex, bytes: Bytes) -> Bytes {
+    pub(super) fn plant_in_session(&mut self, link: u64, connector: ConnectorIndex, bytes: Bytes) -> Bytes {
         let config = &self.application.at_brokers[connector.0];
-        let is_believed = match self.plan.sabotage {
-            PlantedBug::TrustsFormer => true,
-            PlantedBug::TrustsSession => self.broker.has_forgotten(&config.client_id_of(self.identity())),
+        let is_believed = match self.plan.mistake {
+            PlantedMistake::TrustsFormer => true,
+            PlantedMistake::TrustsSession => self.broker.has_forgotten(&config.client_id_of(self.identity())),
             _ => false,
         };
         if !is_believed {
@@ -120,11 +120,11 @@ impl Simulation {
         let mut answer = BytesMut::new();
         while let Ok(Some(packet)) = read(&mut stream, protocol, u32::MAX) {
             match packet {
-                Packet::Connect(mut connect) if self.plan.sabotage == PlantedBug::TrustsFormer => {
+                Packet::Connect(mut connect) if self.plan.mistake == PlantedMistake::TrustsFormer => {
                     connect.clean_start = false;
                     write(&Packet::Connect(connect), protocol, &mut sent);
                 }
-                Packet::Subscribe { id, filters } if self.plan.sabotage == PlantedBug::TrustsSession => {
+                Packet::Subscribe { id, filters } if self.plan.mistake == PlantedMistake::TrustsSession => {
                     let reasons = filters.iter().map(|filter| filter.qos as u8).collect();
                     write(&Packet::SubAck { id, reasons }, protocol, &mut answer);
                 }

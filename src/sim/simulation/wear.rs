@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::event::BoardIndex;
-use super::sabotage::PlantedBug;
+use super::planted_mistakes::PlantedMistake;
 use super::{SimBoard, Simulation, below};
 
 impl Simulation {
@@ -24,7 +24,7 @@ impl Simulation {
         self.crash(index);
         let SimBoard { base, older, .. } = &self.boards[index.0];
         let groups = base.wear(&mut self.random, older.as_ref());
-        if self.plan.sabotage == PlantedBug::TrustsBase {
+        if self.plan.mistake == PlantedMistake::TrustsBase {
             base.skip_checks();
         }
         self.counts.groups_damaged += groups.len() as u64;

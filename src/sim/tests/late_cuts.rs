@@ -16,7 +16,7 @@ fn a_crash_loses_only_recent_readings_that_nothing_has_waited_for() {
 
 #[test]
 fn a_cut_that_comes_too_late_is_found() {
-    for sabotage in [PlantedBug::DefersAwaited, PlantedBug::ForgetsLateCut] {
-        found_and_passes_without(|seed| SimulationCase::planted(seed, sabotage), "must count");
+    for mistake in [PlantedMistake::DefersAwaited, PlantedMistake::ForgetsLateCut] {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), "must count");
     }
 }

@@ -29,7 +29,7 @@ use crate::counting::{
     CLOSES, FAILS, FAILS_ONCE, GARBAGE, MISNAMES, OVERSIZED, PANICS, counting, counting_in_one_session,
     counting_remotely, counting_renamed,
 };
-use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::planted_mistakes::PlantedMistake;
 use crate::simulation::{FaultPlan, RecentEvents, Simulation, SimulationPlan, below};
 use crate::swarm::{self, Trouble};
 
@@ -170,7 +170,7 @@ impl Scenario {
         }
         match case.manner {
             FaultSelection::Swarm => scenario.with_sessions(case),
-            FaultSelection::Plain(sabotage) => scenario.plain(sabotage),
+            FaultSelection::Plain(mistake) => scenario.plain(mistake),
         }
     }
 
@@ -207,8 +207,8 @@ impl Scenario {
         self.renames = false;
     }
 
-    /// Reduces the scenario to QoS 2 in both directions, crashes, and the faults that expose `sabotage`.
-    fn plain(mut self, sabotage: PlantedBug) -> Self {
+    /// Reduces the scenario to QoS 2 in both directions, crashes, and the faults that expose `mistake`.
+    fn plain(mut self, mistake: PlantedMistake) -> Self {
         self.plan.faults = FaultPlan::default();
         self.plan.crash_one_in = 300;
         self.plan.store_crash_one_in = 20;
@@ -219,19 +219,19 @@ impl Scenario {
         self.loses_sessions = false;
         self.drops = false;
         self.meddles = false;
-        self.garbage = sabotage == PlantedBug::Forgets(KeyKind::Dropped);
+        self.garbage = mistake == PlantedMistake::Forgets(KeyKind::Dropped);
         self.bursts = false;
         self.restores = false;
         self.oversizes = false;
-        self.forgets = sabotage == PlantedBug::TrustsSession;
-        self.renames = sabotage == PlantedBug::TrustsFormer;
-        self.posts = sabotage == PlantedBug::AnswersPostsEarly;
-        self.loses_log_end = sabotage == PlantedBug::ForgetsLogEnd;
-        self.begins_anew = matches!(sabotage, PlantedBug::RecoveredAndBack | PlantedBug::IdsAgain);
-        self.errs = sabotage == PlantedBug::MistakeWins;
-        self.goes_back = sabotage == PlantedBug::WaitsForEver;
-        self.clones = sabotage == PlantedBug::SeeksTwinOnlyAtStart;
-        if sabotage == PlantedBug::GuardOutlives {
+        self.forgets = mistake == PlantedMistake::TrustsSession;
+        self.renames = mistake == PlantedMistake::TrustsFormer;
+        self.posts = mistake == PlantedMistake::AnswersPostsEarly;
+        self.loses_log_end = mistake == PlantedMistake::ForgetsLogEnd;
+        self.begins_anew = matches!(mistake, PlantedMistake::RecoveredAndBack | PlantedMistake::IdsAgain);
+        self.errs = mistake == PlantedMistake::MistakeWins;
+        self.goes_back = mistake == PlantedMistake::WaitsForEver;
+        self.clones = mistake == PlantedMistake::SeeksTwinOnlyAtStart;
+        if mistake == PlantedMistake::GuardOutlives {
             // No crashes: if the broker reuses packet ids at once, a record that it resends after a crash is
             // indistinguishable from an equal earlier record.
             self.plan.faults.broker.packet_ids_max = PACKET_IDS_FEW;
@@ -239,7 +239,7 @@ impl Scenario {
             self.plan.store_crash_one_in = 0;
             self.plan.disconnect_one_in = 0;
         }
-        if sabotage == PlantedBug::RepeatsSlowBatch {
+        if mistake == PlantedMistake::RepeatsSlowBatch {
             // No crashes: a node that starts measures the function's speed anew.
             self.remote = true;
             self.bursts = true;
@@ -247,10 +247,10 @@ impl Scenario {
             self.plan.crash_one_in = 0;
             self.plan.store_crash_one_in = 0;
         }
-        if sabotage == PlantedBug::SharesNoMemory {
+        if mistake == PlantedMistake::SharesNoMemory {
             self.flood();
         }
-        if sabotage == PlantedBug::IgnoresFullLog {
+        if mistake == PlantedMistake::IgnoresFullLog {
             // The base stays full until the faults stop.
             self.flood();
             self.plan.store.log_bytes_max = 8 * 1024;
@@ -258,14 +258,14 @@ impl Scenario {
             self.plan.crash_one_in = 0;
             self.plan.store_crash_one_in = 0;
         }
-        self.expose_on_boards(sabotage);
-        if matches!(sabotage, PlantedBug::ResendsWithDup | PlantedBug::InUseIsRefusal) {
+        self.expose_on_boards(mistake);
+        if matches!(mistake, PlantedMistake::ResendsWithDup | PlantedMistake::InUseIsRefusal) {
             // Connections break with records in flight, of which only some arrive.
             self.plan.faults.broker.trusts_dup = true;
             self.plan.faults.loses_tails = true;
             self.plan.disconnect_one_in = 20;
         }
-        if matches!(sabotage, PlantedBug::HearsOldSession | PlantedBug::HidesLosses) {
+        if matches!(mistake, PlantedMistake::HearsOldSession | PlantedMistake::HidesLosses) {
             // The broker loses sessions, and broken connections lose the bytes in transit.
             self.loses_sessions = true;
             self.plan.faults.loses_tails = true;
@@ -275,8 +275,8 @@ impl Scenario {
     }
 
     /// Plans the faults that expose a mistake of a cluster.
-    fn expose_on_boards(&mut self, sabotage: PlantedBug) {
-        if sabotage.is_of_boards() {
+    fn expose_on_boards(&mut self, mistake: PlantedMistake) {
+        if mistake.is_of_boards() {
             // The leader changes often, while the previous leader still runs.
             self.plan.faults.cables_fail_one_in = 50;
             self.plan.faults.freezes_one_in = 500;
@@ -285,30 +285,30 @@ impl Scenario {
             self.plan.crash_one_in = 3_000;
             self.plan.store_crash_one_in = 200;
         }
-        if matches!(sabotage, PlantedBug::HalfACopy | PlantedBug::CopyBehindFold) {
+        if matches!(mistake, PlantedMistake::HalfACopy | PlantedMistake::CopyBehindFold) {
             // Logs are short, disks are lost often, and folds continue during a copy.
             self.plan.faults.disks_lost_one_in = 1;
             self.plan.store.log_bytes_max = 8 * 1024;
             self.plan.crash_one_in = 300;
         }
         // This fault hits the board that is active when the other faults stop.
-        self.plan.faults.route_stays_lost = sabotage == PlantedBug::ServesWithoutBroker;
-        if sabotage == PlantedBug::ServesWithoutFunctions {
+        self.plan.faults.route_stays_lost = mistake == PlantedMistake::ServesWithoutBroker;
+        if mistake == PlantedMistake::ServesWithoutFunctions {
             self.remote = true;
             self.plan.faults.endpoint_stays_lost = true;
         }
-        if sabotage == PlantedBug::VoteFreed {
+        if mistake == PlantedMistake::VoteFreed {
             // Boards crash during elections.
             self.plan.crash_one_in = 100;
             self.plan.delay_max = Duration::from_millis(3);
         }
-        if sabotage == PlantedBug::ForgetsTime {
+        if mistake == PlantedMistake::ForgetsTime {
             // No crashes: a crash may hit the only board that knew the latest runtime time.
             self.plan.crash_one_in = 0;
             self.plan.store_crash_one_in = 0;
             self.plan.faults.freezes_one_in = 200;
         }
-        if sabotage == PlantedBug::ConnectsLate {
+        if mistake == PlantedMistake::ConnectsLate {
             // Connections break with records in flight, and another board quickly takes them over.
             self.plan.disconnect_one_in = 20;
             self.plan.delay_max = Duration::from_millis(3);
@@ -332,7 +332,7 @@ impl Scenario {
             return Err("the ingress never subscribes".to_owned());
         }
         // Boards take over from a leader that answers, and writes no frames.
-        if self.plan.sabotage == PlantedBug::ForgetsTime {
+        if self.plan.mistake == PlantedMistake::ForgetsTime {
             for _ in 0..30 {
                 simulation.run_until(simulation.now() + Duration::from_secs(1));
                 status(&mut simulation);

@@ -21,12 +21,12 @@ use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::planted_mistakes::PlantedMistake;
 use crate::simulation::{RecentEvents, Simulation, SimulationPlan};
 use crate::swarm::Trouble;
 
 pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
-    if case.seed % 5 == 4 || matches!(case.manner, FaultSelection::Plain(PlantedBug::HoldsLiveTimers)) {
+    if case.seed % 5 == 4 || matches!(case.manner, FaultSelection::Plain(PlantedMistake::HoldsLiveTimers)) {
         return valves::run(case, recorder);
     }
     let mut subscriber = Client::connect("subscriber");

@@ -10,13 +10,13 @@ use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, ConnectorStatus};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
 use fogfun_core::value::{TypeName, TypedValue};
-use fogfun_kafka::fake_broker::{PartitionLog, PlantedMistake};
+use fogfun_kafka::fake_broker::{KafkaMistake, PartitionLog};
 use fogfun_module::{Application, Module};
 
 use super::books::status;
 use super::{FaultSelection, SimulationCase, settle};
 use crate::counting::linked;
-use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::planted_mistakes::PlantedMistake;
 use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::{MEMORY_BYTES_LITTLE, Trouble};
 
@@ -33,9 +33,9 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     if case.leaves_out(Trouble::Disconnect) {
         plan.faults.kafka_fails_one_in = 0;
     }
-    let mistake = if let PlantedBug::Kafka(mistake) = case.sabotage { Some(mistake) } else { None };
-    if mistake == Some(PlantedMistake::SendsAsFollower) {
-        plan.sabotage = PlantedBug::CommitsAsFollower;
+    let mistake = if let PlantedMistake::Kafka(mistake) = case.mistake { Some(mistake) } else { None };
+    if mistake == Some(KafkaMistake::SendsAsFollower) {
+        plan.mistake = PlantedMistake::CommitsAsFollower;
     }
     let mut books = KafkaRun::new(Simulation::new(plan, application(MODULE), Vec::new()));
     books.simulation.set_recorder(recorder);

@@ -16,7 +16,7 @@ use fogfun_mqtt::config::{Protocol, Qos};
 use super::{SimulationCase, settle};
 use crate::counting::linked;
 use crate::device::{Device, DeviceBehaviour};
-use crate::simulation::sabotage::{ListenerMistake, PlantedBug};
+use crate::simulation::planted_mistakes::{ListenerMistake, PlantedMistake};
 use crate::simulation::{RecentEvents, Simulation, SimulationPlan};
 use crate::swarm::Trouble;
 
@@ -55,9 +55,9 @@ fn plan(case: &SimulationCase) -> SimulationPlan {
     if is_calm(&case) {
         case.without.extend(Trouble::ALL.into_iter().filter(|trouble| *trouble != Trouble::ManyWorkers));
     }
-    case.sabotage = match case.sabotage {
-        PlantedBug::Listener(ListenerMistake::ForgetsRoster) => PlantedBug::Forgets(KeyKind::Filter),
-        PlantedBug::Listener(ListenerMistake::KeepsRoster) => PlantedBug::Keeps(KeyKind::Filter),
+    case.mistake = match case.mistake {
+        PlantedMistake::Listener(ListenerMistake::ForgetsRoster) => PlantedMistake::Forgets(KeyKind::Filter),
+        PlantedMistake::Listener(ListenerMistake::KeepsRoster) => PlantedMistake::Keeps(KeyKind::Filter),
         other => other,
     };
     case.plan(case.seed ^ 0x1a3b)

@@ -23,7 +23,7 @@ use super::books::{state_of, status};
 use super::{FaultSelection, SimulationCase, settle};
 use crate::counting::linked;
 use crate::device::{Device, DeviceBehaviour};
-use crate::simulation::sabotage::{ListenerMistake, PlantedBug};
+use crate::simulation::planted_mistakes::{ListenerMistake, PlantedMistake};
 use crate::simulation::{RecentEvents, Simulation, below};
 use crate::swarm::Trouble;
 
@@ -59,8 +59,8 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
         plan.crash_one_in = 3_000;
         plan.faults.freezes_one_in = 200;
     }
-    if case.sabotage == PlantedBug::Listener(ListenerMistake::PublishesUncommitted) {
-        plan.sabotage = PlantedBug::AnswersBeforeSync;
+    if case.mistake == PlantedMistake::Listener(ListenerMistake::PublishesUncommitted) {
+        plan.mistake = PlantedMistake::AnswersBeforeSync;
     }
     let has_sessions = case.manner == FaultSelection::Swarm && random.bool();
     let mut simulation = Simulation::new(plan, application(has_sessions), Vec::new());

@@ -17,7 +17,7 @@ use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::linked;
-use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::planted_mistakes::PlantedMistake;
 use crate::simulation::{RecentEvents, Simulation};
 use crate::swarm::Trouble;
 
@@ -31,7 +31,7 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
         plan.crash_one_in = CRASH_ONE_IN;
     }
     // With jumps, a clock that counts as synchronised is wrong.
-    plan.faults.clock_jumps &= case.sabotage == PlantedBug::None;
+    plan.faults.clock_jumps &= case.mistake == PlantedMistake::None;
     let mut books = TickChecker { are_clocks_right: !plan.faults.clock_jumps, ..TickChecker::default() };
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");

@@ -12,7 +12,7 @@ use super::books::{PUBLISHER, SUBSCRIBER};
 use super::{FaultSelection, SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::{CLOSES, check_sequences, counting, counting_by_program, mirror_of, mirrored};
-use crate::simulation::sabotage::PlantedBug;
+use crate::simulation::planted_mistakes::PlantedMistake;
 use crate::simulation::{RecentEvents, Simulation};
 
 /// On one board each result is right or withheld, and the groups without damage go on. On several boards
@@ -84,7 +84,7 @@ pub(super) fn programs(case: &SimulationCase, recorder: Option<RecentEvents>) ->
     let mut plan = case.plan(case.seed ^ 0x51c4);
     plan.faults.programs_sicken = true;
     // A silent replica shows best beside a sound one, under the shorter bound.
-    let shows_silence = case.manner == FaultSelection::Plain(PlantedBug::TrustsSilentReplica);
+    let shows_silence = case.manner == FaultSelection::Plain(PlantedMistake::TrustsSilentReplica);
     let replicas = random.u8(0..5).saturating_sub(1);
     plan.faults.replicas = if shows_silence { 2 } else { replicas.into() };
     plan.faults.hangs_block_all = random.bool();

@@ -10,7 +10,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::key::{HTTP_OUTBOX, Key, KeyKind};
 use fogfun_core::state::value::{TimerCancellationTag, decode_closed_window, decode_timer_tag};
-use fogfun_kafka::fake_broker::PlantedMistake;
+use fogfun_kafka::fake_broker::KafkaMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
@@ -23,7 +23,7 @@ use channels::ChannelMistakes;
 use wire::WireMistakes;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum PlantedBug {
+pub enum PlantedMistake {
     #[default]
     None,
     /// Frames omit all puts of this kind.
@@ -174,12 +174,12 @@ pub enum PlantedBug {
     DeletesQuestionLate,
     /// A request without an answer counts as refused, although the server may have taken it.
     CallsSilenceRejected,
-    Kafka(PlantedMistake),
+    Kafka(KafkaMistake),
     Http(HttpMistake),
     Listener(ListenerMistake),
 }
 
-/// A planted mistake of the listener. Those that concern its frames are other kinds of [`PlantedBug`].
+/// A planted mistake of the listener. Those that concern its frames are other kinds of [`PlantedMistake`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListenerMistake {
     /// PUBACK leaves as soon as its PUBLISH is read.
@@ -202,7 +202,7 @@ pub enum ListenerMistake {
     ServesWithoutMajority,
 }
 
-impl PlantedBug {
+impl PlantedMistake {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
     pub const NAMED: [(&'static str, Self); 114] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
@@ -285,19 +285,19 @@ impl PlantedBug {
         ("forgets-dropped", Self::Forgets(KeyKind::Dropped)),
         ("keeps-mailbox", Self::Keeps(KeyKind::Mailbox)),
         ("keeps-delayed", Self::Keeps(KeyKind::Delayed)),
-        ("kafka-forgets-batch", Self::Kafka(PlantedMistake::ForgetsBatch)),
-        ("kafka-overlaps-batches", Self::Kafka(PlantedMistake::OverlapsBatches)),
-        ("kafka-skips-read-back", Self::Kafka(PlantedMistake::SkipsReadBack)),
-        ("kafka-restamps-repeat", Self::Kafka(PlantedMistake::RestampsRepeat)),
-        ("kafka-keeps-producer-id", Self::Kafka(PlantedMistake::KeepsProducerId)),
-        ("kafka-sends-wrong-time", Self::Kafka(PlantedMistake::SendsWrongTime)),
-        ("kafka-sends-as-follower", Self::Kafka(PlantedMistake::SendsAsFollower)),
-        ("kafka-defers-offsets", Self::Kafka(PlantedMistake::DefersOffsets)),
-        ("kafka-starts-late", Self::Kafka(PlantedMistake::StartsLate)),
-        ("kafka-rereads-batch", Self::Kafka(PlantedMistake::RereadsBatch)),
-        ("kafka-reads-aborted", Self::Kafka(PlantedMistake::ReadsAborted)),
-        ("kafka-hides-gap", Self::Kafka(PlantedMistake::HidesGap)),
-        ("kafka-ignores-intake", Self::Kafka(PlantedMistake::IgnoresIntake)),
+        ("kafka-forgets-batch", Self::Kafka(KafkaMistake::ForgetsBatch)),
+        ("kafka-overlaps-batches", Self::Kafka(KafkaMistake::OverlapsBatches)),
+        ("kafka-skips-read-back", Self::Kafka(KafkaMistake::SkipsReadBack)),
+        ("kafka-restamps-repeat", Self::Kafka(KafkaMistake::RestampsRepeat)),
+        ("kafka-keeps-producer-id", Self::Kafka(KafkaMistake::KeepsProducerId)),
+        ("kafka-sends-wrong-time", Self::Kafka(KafkaMistake::SendsWrongTime)),
+        ("kafka-sends-as-follower", Self::Kafka(KafkaMistake::SendsAsFollower)),
+        ("kafka-defers-offsets", Self::Kafka(KafkaMistake::DefersOffsets)),
+        ("kafka-starts-late", Self::Kafka(KafkaMistake::StartsLate)),
+        ("kafka-rereads-batch", Self::Kafka(KafkaMistake::RereadsBatch)),
+        ("kafka-reads-aborted", Self::Kafka(KafkaMistake::ReadsAborted)),
+        ("kafka-hides-gap", Self::Kafka(KafkaMistake::HidesGap)),
+        ("kafka-ignores-intake", Self::Kafka(KafkaMistake::IgnoresIntake)),
         ("question-outlives-answer", Self::DeletesQuestionLate),
         ("question-rejects-silence", Self::CallsSilenceRejected),
         ("http-renews-key", Self::Http(HttpMistake::RenewsKey)),
@@ -322,11 +322,11 @@ impl PlantedBug {
     ];
 
     pub fn named(name: &str) -> Option<Self> {
-        Self::NAMED.into_iter().find(|(of, _)| *of == name).map(|(_, sabotage)| sabotage)
+        Self::NAMED.into_iter().find(|(of, _)| *of == name).map(|(_, mistake)| mistake)
     }
 
     pub fn name(self) -> Option<&'static str> {
-        Self::NAMED.into_iter().find(|(_, sabotage)| *sabotage == self).map(|(name, _)| name)
+        Self::NAMED.into_iter().find(|(_, mistake)| *mistake == self).map(|(name, _)| name)
     }
 
     /// Whether the mistake shows only in a cluster.
@@ -359,7 +359,7 @@ impl PlantedBug {
                 | Self::ServesWithoutBroker
                 | Self::ServesWithoutFunctions
                 | Self::HidesDamage
-                | Self::Kafka(PlantedMistake::SendsAsFollower)
+                | Self::Kafka(KafkaMistake::SendsAsFollower)
                 | Self::Listener(
                     ListenerMistake::AnswersFromOldSession | ListenerMistake::ServesWithoutMajority
                 )
@@ -386,7 +386,7 @@ impl PlantedBug {
                 | Self::ForgetsCancellation
                 | Self::ForgetsTombstone
                 | Self::DeletesQuestionLate
-                | Self::Kafka(PlantedMistake::ForgetsBatch | PlantedMistake::DefersOffsets)
+                | Self::Kafka(KafkaMistake::ForgetsBatch | KafkaMistake::DefersOffsets)
         )
     }
 
@@ -410,7 +410,7 @@ impl PlantedBug {
 
 /// The state of a planted mistake on one board. A crash resets what the process would lose.
 #[derive(Default)]
-pub(super) struct SabotageState {
+pub(super) struct MistakeState {
     /// The last frame's proven pair, while the downtime is unknown.
     pub(super) awaited_proof: Option<(u64, u64)>,
     deferred: BTreeMap<WorkerIndex, BTreeMap<Vec<u8>, Option<Vec<u8>>>>,
@@ -422,44 +422,44 @@ pub(super) struct SabotageState {
     pub(super) records: Vec<(WorkerIndex, ConnectorIndex, u64)>,
 }
 
-impl SabotageState {
+impl MistakeState {
     /// Alters a worker's sections on their way to the node.
     pub(super) fn sections(
         &mut self,
-        sabotage: PlantedBug,
+        mistake: PlantedMistake,
         worker: WorkerIndex,
         sections: Vec<u8>,
     ) -> Vec<u8> {
-        let (sabotage, only) = match sabotage {
-            PlantedBug::NotesTickLate => (PlantedBug::Defers(KeyKind::Accepted), Some(0)),
-            PlantedBug::ForgetsTicks => (PlantedBug::Forgets(KeyKind::Accepted), Some(0)),
+        let (mistake, only) = match mistake {
+            PlantedMistake::NotesTickLate => (PlantedMistake::Defers(KeyKind::Accepted), Some(0)),
+            PlantedMistake::ForgetsTicks => (PlantedMistake::Forgets(KeyKind::Accepted), Some(0)),
             other => (other, None),
         };
         // Schedules store their progress under incarnation 0, which no MQTT session has.
         let is_spared = |key: &[u8]| matches!((Key::decode(key), only), (Some(Key::Accepted { incarnation, .. }), Some(only)) if incarnation != only);
-        let is_touched = |kind: KeyKind, key: &[u8], is_delete: bool| match sabotage {
-            PlantedBug::Kafka(mistake) => {
-                let of = if mistake == PlantedMistake::ForgetsBatch { "sim/out" } else { "sim/in" };
+        let is_touched = |kind: KeyKind, key: &[u8], is_delete: bool| match mistake {
+            PlantedMistake::Kafka(mistake) => {
+                let of = if mistake == KafkaMistake::ForgetsBatch { "sim/out" } else { "sim/in" };
                 kind == KeyKind::Accepted && Key::decode(key).and_then(|key| key.session()) == Some(of)
             }
-            PlantedBug::DeletesQuestionLate => {
+            PlantedMistake::DeletesQuestionLate => {
                 is_delete && matches!(Key::decode(key), Some(Key::Outbox { incarnation: HTTP_OUTBOX, .. }))
             }
-            PlantedBug::Forgets(forgotten) => kind == forgotten && !is_delete,
-            PlantedBug::Keeps(kept) => kind == kept && is_delete,
-            PlantedBug::Defers(deferred) => kind == deferred,
-            PlantedBug::TearsFrame => worker != WorkerIndex(0),
+            PlantedMistake::Forgets(forgotten) => kind == forgotten && !is_delete,
+            PlantedMistake::Keeps(kept) => kind == kept && is_delete,
+            PlantedMistake::Defers(deferred) => kind == deferred,
+            PlantedMistake::TearsFrame => worker != WorkerIndex(0),
             _ => false,
         };
-        if !sabotage.is_of_frames() {
+        if !mistake.is_of_frames() {
             return sections;
         }
         let is_deferring = matches!(
-            sabotage,
-            PlantedBug::Defers(_)
-                | PlantedBug::TearsFrame
-                | PlantedBug::DeletesQuestionLate
-                | PlantedBug::Kafka(PlantedMistake::DefersOffsets)
+            mistake,
+            PlantedMistake::Defers(_)
+                | PlantedMistake::TearsFrame
+                | PlantedMistake::DeletesQuestionLate
+                | PlantedMistake::Kafka(KafkaMistake::DefersOffsets)
         );
         let mut changes = self.deferred.remove(&worker).unwrap_or_default();
         let mut deferred = BTreeMap::new();
@@ -473,14 +473,14 @@ impl SabotageState {
             }
         });
         assert!(read.is_ok(), "sections are sections");
-        if sabotage == PlantedBug::ForgetsLate {
+        if mistake == PlantedMistake::ForgetsLate {
             self.channels.forget_late(worker, &mut changes);
         }
-        if sabotage == PlantedBug::ForgetsCancellation {
+        if mistake == PlantedMistake::ForgetsCancellation {
             changes
                 .retain(|key, value| !is_cancellation(key, value.as_deref()) || is_window(value.as_deref()));
         }
-        if sabotage == PlantedBug::ForgetsTombstone {
+        if mistake == PlantedMistake::ForgetsTombstone {
             changes
                 .retain(|key, value| !is_cancellation(key, value.as_deref()) || !is_window(value.as_deref()));
         }
@@ -501,20 +501,22 @@ impl SabotageState {
     /// Observes or alters an input for a worker whose working epoch is `working`.
     pub(super) fn note_delivery(
         &mut self,
-        sabotage: PlantedBug,
+        mistake: PlantedMistake,
         worker: WorkerIndex,
         working: Epoch,
         input: &mut WorkerInput,
     ) {
         let WorkerInput::Channel { from, items } = input else { return };
-        match (sabotage, &mut items[..]) {
-            (PlantedBug::ForgetsLate, items) => self.channels.note_late(worker, *from, working, items),
-            (PlantedBug::ShortensPage, [.., ChannelItem::IdPage(page)]) => _ = page.1.addresses.pop(),
+        match (mistake, &mut items[..]) {
+            (PlantedMistake::ForgetsLate, items) => self.channels.note_late(worker, *from, working, items),
+            (PlantedMistake::ShortensPage, [.., ChannelItem::IdPage(page)]) => _ = page.1.addresses.pop(),
             (
-                PlantedBug::FiresBeforeRecords | PlantedBug::SortsOwnTimersOnly | PlantedBug::HoldsLiveTimers,
+                PlantedMistake::FiresBeforeRecords
+                | PlantedMistake::SortsOwnTimersOnly
+                | PlantedMistake::HoldsLiveTimers,
                 items,
             ) => {
-                items.iter_mut().for_each(|item| alter_catch_up(sabotage, item));
+                items.iter_mut().for_each(|item| alter_catch_up(mistake, item));
             }
             _ => {}
         }
@@ -528,14 +530,14 @@ impl SabotageState {
     }
 }
 
-fn alter_catch_up(sabotage: PlantedBug, item: &mut ChannelItem) {
+fn alter_catch_up(mistake: PlantedMistake, item: &mut ChannelItem) {
     let ChannelItem::CatchUp(item) = item else { return };
-    match (sabotage, &mut **item) {
-        (PlantedBug::FiresBeforeRecords, CatchUpItem::Round(round)) => {
+    match (mistake, &mut **item) {
+        (PlantedMistake::FiresBeforeRecords, CatchUpItem::Round(round)) => {
             round.hold = TimerHold::After(i64::MAX)
         }
-        (PlantedBug::SortsOwnTimersOnly, CatchUpItem::Report(report)) => report.first_timer_ms = None,
-        (PlantedBug::HoldsLiveTimers, CatchUpItem::Live(sender)) => *sender = 0,
+        (PlantedMistake::SortsOwnTimersOnly, CatchUpItem::Report(report)) => report.first_timer_ms = None,
+        (PlantedMistake::HoldsLiveTimers, CatchUpItem::Live(sender)) => *sender = 0,
         _ => {}
     }
 }

@@ -6,7 +6,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_worker::io::{ChannelItem, WorkerIndex};
 
-use super::PlantedBug;
+use super::PlantedMistake;
 
 #[derive(Default)]
 pub(crate) struct ChannelMistakes {
@@ -78,19 +78,19 @@ impl ChannelMistakes {
     /// Applies the mistake to a batch. Returns an item to deliver to the wrong worker.
     pub(crate) fn alter(
         &mut self,
-        sabotage: PlantedBug,
+        mistake: PlantedMistake,
         from: WorkerIndex,
         to: WorkerIndex,
         items: &mut Vec<ChannelItem>,
     ) -> Option<ChannelItem> {
-        match sabotage {
-            PlantedBug::CreditWaits => self.hold_credit(from, to, items),
-            PlantedBug::ReversesBatch => {
+        match mistake {
+            PlantedMistake::CreditWaits => self.hold_credit(from, to, items),
+            PlantedMistake::ReversesBatch => {
                 for run in items.chunk_by_mut(|one, next| is_message(one) && is_message(next)) {
                     run.reverse();
                 }
             }
-            PlantedBug::Misroutes => {
+            PlantedMistake::Misroutes => {
                 let at = items.iter().position(is_message)?;
                 return Some(items.remove(at));
             }

@@ -7,7 +7,7 @@ use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_worker::io::ConnectorIndex;
 
-use super::PlantedBug;
+use super::PlantedMistake;
 
 #[derive(Default)]
 pub(crate) struct WireMistakes {
@@ -31,16 +31,16 @@ impl WireMistakes {
     /// Alters bytes from the broker. Returns what the session reads, and what the mistake answers for it.
     pub(crate) fn receive(
         &mut self,
-        sabotage: PlantedBug,
+        mistake: PlantedMistake,
         connector: ConnectorIndex,
         bytes: Bytes,
     ) -> (Bytes, Bytes) {
         let is_heard_wrongly = matches!(
-            sabotage,
-            PlantedBug::FreesPacketId
-                | PlantedBug::GuardOutlives
-                | PlantedBug::HearsOldSession
-                | PlantedBug::InUseIsRefusal
+            mistake,
+            PlantedMistake::FreesPacketId
+                | PlantedMistake::GuardOutlives
+                | PlantedMistake::HearsOldSession
+                | PlantedMistake::InUseIsRefusal
         );
         if !is_heard_wrongly {
             return (bytes, Bytes::new());
@@ -49,20 +49,22 @@ impl WireMistakes {
         let mut heard = BytesMut::new();
         let mut answer = BytesMut::new();
         while let Ok(Some(packet)) = read(&mut stream, Protocol::V5, u32::MAX) {
-            if sabotage == PlantedBug::GuardOutlives && self.swallows(connector, &packet, &mut answer) {
+            if mistake == PlantedMistake::GuardOutlives && self.swallows(connector, &packet, &mut answer) {
                 continue;
             }
-            if sabotage == PlantedBug::HearsOldSession {
+            if mistake == PlantedMistake::HearsOldSession {
                 self.note_session(connector, &packet);
             }
             let packet = match packet {
-                Packet::PubRec { id, reason: PACKET_ID_IN_USE } if sabotage == PlantedBug::InUseIsRefusal => {
+                Packet::PubRec { id, reason: PACKET_ID_IN_USE }
+                    if mistake == PlantedMistake::InUseIsRefusal =>
+                {
                     Packet::PubRec { id, reason: UNSPECIFIED_ERROR }
                 }
                 packet => packet,
             };
             write(&packet, Protocol::V5, &mut heard);
-            if let (PlantedBug::FreesPacketId, Packet::PubRec { id, reason: 0 }) = (sabotage, &packet) {
+            if let (PlantedMistake::FreesPacketId, Packet::PubRec { id, reason: 0 }) = (mistake, &packet) {
                 write(&Packet::PubComp { id: *id, reason: 0 }, Protocol::V5, &mut heard);
             }
         }
