@@ -4,7 +4,7 @@ use fogfun_core::admin::status::{BoardStatus, ClusterStatus, ComputeStatus, Host
 use fogfun_core::limits::ENTRIES_UNDER_WAY;
 use serde::Serialize;
 
-use super::judgement::{THIS_BOARD, is_damaged, is_stuck, keeps_no_copy};
+use super::health::{THIS_BOARD, is_damaged, is_stuck, keeps_no_copy};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReplicaSummary {

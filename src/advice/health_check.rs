@@ -8,11 +8,11 @@
 
 use fogfun_core::admin::{AlarmKind, Status};
 
-use super::judgement::{HealthReport, Problem};
+use super::health::{HealthReport, Problem};
 
 /// Decides `status --healthy` for a node that is running or belongs to a cluster. Lost data alone does not
 /// fail the check.
-pub fn check(status: &Status, judgement: &HealthReport) -> Result<(), FailedCheck> {
+pub fn check(status: &Status, report: &HealthReport) -> Result<(), FailedCheck> {
     let is_broker = status.listener().is_some();
     for program in &status.node.programs {
         if program.is_unproven {
@@ -33,7 +33,7 @@ pub fn check(status: &Status, judgement: &HealthReport) -> Result<(), FailedChec
         kind if kind.is_of_remote_functions() => false,
         _ => problem.halts,
     };
-    match judgement.problems.iter().find(counts) {
+    match report.problems.iter().find(counts) {
         Some(stall) if status.node.serving => Err(FailedCheck::Stalled(stall.text.clone())),
         _ => Ok(()),
     }
@@ -55,7 +55,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     fn passes(program: &Value, worker: &Value) -> bool {
         let node = json!({ "serving": true, "runtime_ms": 100_000, "programs": [program] });

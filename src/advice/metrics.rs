@@ -25,7 +25,7 @@ use fogfun_core::admin::{
 };
 
 use super::copies::{ReplicaSummary, copies};
-use super::judgement::THIS_BOARD;
+use super::health::THIS_BOARD;
 
 pub fn page(status: &Status, board: &HostSensors) -> String {
     let mut page = PrometheusPage(String::new());
@@ -559,7 +559,7 @@ mod tests {
     fn latched_is_set_whenever_status_reports_it() {
         for part in ["control", "store", "cluster"] {
             let status = json!({ "node": { part: { "latched": "no space" } } }).into();
-            assert_eq!(crate::judgement::judge(&status, 0).problems[0].kind, "latched");
+            assert_eq!(crate::health::judge(&status, 0).problems[0].kind, "latched");
             assert!(page(&status, &HostSensors::default()).contains("\nfogfun_latched 1\n"), "{part}");
         }
     }

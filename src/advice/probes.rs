@@ -17,7 +17,7 @@ use fogfun_core::admin::status::{BoardStatus, ClusterStatus};
 use fogfun_core::admin::{FaultKind, Status};
 
 use super::copies::copies;
-use super::judgement::describe_other_key;
+use super::health::describe_other_key;
 
 /// The outcome of asking a node for its status.
 #[derive(Debug)]
@@ -181,7 +181,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::judgement::THIS_BOARD;
+    use crate::health::THIS_BOARD;
 
     const INVOCATION_MAX: Duration = Duration::from_secs(5);
 

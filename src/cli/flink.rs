@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_advice::referral;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};

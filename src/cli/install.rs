@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use fogfun_advice::judgement::{HealthReport, judge};
+use fogfun_advice::health::{HealthReport, judge};
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, Status};
 use fogfun_host::ram;
@@ -144,16 +144,16 @@ fn report(data: &Path) -> Result<Exit, Failure> {
         }
         std::thread::sleep(POLL_INTERVAL);
     };
-    let judgement = judge(&status, wall_ms());
-    if advises && (!is_connected || !judgement.problems.is_empty()) {
-        put(&format!("\n{}", status::answer_for_terminal(&judgement, data, usize::MAX).join("\n")));
+    let report = judge(&status, wall_ms());
+    if advises && (!is_connected || !report.problems.is_empty()) {
+        put(&format!("\n{}", status::answer_for_terminal(&report, data, usize::MAX).join("\n")));
     }
     if advises && status.node.is_surveying_states {
         print(
             "\nThe node is still looking for stored states that no function uses: `status` will list them.",
         );
     }
-    let is_stalled = without_expected(judgement, &status).is_stalled();
+    let is_stalled = without_expected(report, &status).is_stalled();
     Ok(if is_connected && !is_stalled { Exit::Done } else { Exit::Degraded })
 }
 
@@ -166,11 +166,11 @@ fn is_still_looking(status: &Status) -> bool {
 
 /// Drops the problem that a new board has no majority. The other boards are not installed yet, so it is not a
 /// failure of `install`.
-fn without_expected(mut judgement: HealthReport, status: &Status) -> HealthReport {
+fn without_expected(mut report: HealthReport, status: &Status) -> HealthReport {
     if is_new_board(status) {
-        judgement.problems.retain(|problem| problem.kind != AlarmKind::NoMajority);
+        report.problems.retain(|problem| problem.kind != AlarmKind::NoMajority);
     }
-    judgement
+    report
 }
 
 fn is_new_board(status: &Status) -> bool {
@@ -449,10 +449,10 @@ mod tests {
         assert!(is_still_looking(&first_board(true)));
         let status = first_board(false);
         assert!(!is_still_looking(&status));
-        let judgement = judge(&status, 0);
-        assert_eq!(judgement.problems[0].text, "No board is active: 1 of 3 boards are reachable");
-        assert!(judgement.is_stalled());
-        assert!(!without_expected(judgement, &status).is_stalled());
+        let report = judge(&status, 0);
+        assert_eq!(report.problems[0].text, "No board is active: 1 of 3 boards are reachable");
+        assert!(report.is_stalled());
+        assert!(!without_expected(report, &status).is_stalled());
     }
 
     #[test]

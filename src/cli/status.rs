@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
+use fogfun_advice::health::{HealthReport, Problem, THIS_BOARD, judge};
 use fogfun_advice::health_check;
-use fogfun_advice::judgement::{HealthReport, Problem, THIS_BOARD, judge};
 use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{StatusOutcome, readiness};
 use fogfun_advice::processes::{summarise_processes, summarise_replicas};
@@ -40,12 +40,11 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let is_running = source == ask::ReplySource::Running;
     let status = Status::decode(&line)?;
 
-    let mut judgement = judge(&status, wall_ms());
+    let mut report = judge(&status, wall_ms());
     let has_obstacles = status.node.cluster.as_ref().is_some_and(ClusterStatus::has_obstacles);
-    let is_degraded = status.node.degraded.is_some()
-        || has_obstacles
-        || judgement.problems.iter().any(Problem::is_of_board);
-    let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
+    let is_degraded =
+        status.node.degraded.is_some() || has_obstacles || report.problems.iter().any(Problem::is_of_board);
+    let exit = if is_degraded || is_running && report.is_stalled() { Exit::Degraded } else { Exit::Done };
 
     if arguments.json {
         print(&line);
@@ -53,11 +52,11 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     }
 
     if !is_running {
-        judgement.headline = headline_without_node(&arguments.data);
+        report.headline = headline_without_node(&arguments.data);
     }
     let colour = ColourMode::choose();
     let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
-    let mut lines = answer_for_terminal(&judgement, &arguments.data, problems_max);
+    let mut lines = answer_for_terminal(&report, &arguments.data, problems_max);
 
     let mut rows = rows(&status, is_running);
     if !is_running {
@@ -88,21 +87,21 @@ pub(super) fn headline_without_node(data: &Path) -> String {
     format!("No node runs on the directory `{}`", data.display())
 }
 
-pub(super) fn answer_for_terminal(judgement: &HealthReport, data: &Path, problems_max: usize) -> Vec<String> {
-    answer(judgement, data, problems_max, size().0.min(LINE_CHARS_MAX), ColourMode::choose())
+pub(super) fn answer_for_terminal(report: &HealthReport, data: &Path, problems_max: usize) -> Vec<String> {
+    answer(report, data, problems_max, size().0.min(LINE_CHARS_MAX), ColourMode::choose())
 }
 
 /// Formats the headline and each problem: what is wrong, since when, and what to do.
 pub(super) fn answer(
-    judgement: &HealthReport,
+    report: &HealthReport,
     data: &Path,
     problems_max: usize,
     width: usize,
     colour: ColourMode,
 ) -> Vec<String> {
-    let mut lines = vec![paint(&judgement.headline, BOLD, colour), String::new()];
+    let mut lines = vec![paint(&report.headline, BOLD, colour), String::new()];
     let now = LocalTime::from_wall_ms(wall_ms());
-    for problem in judgement.problems.iter().take(problems_max) {
+    for problem in report.problems.iter().take(problems_max) {
         let mark = paint("!", RED, colour);
         let describe = wrap(&describe(problem, now), width.saturating_sub(INDENT.len()));
         lines.extend(describe.iter().enumerate().map(|(at, line)| match at {
@@ -114,11 +113,11 @@ pub(super) fn answer(
         advice.extend(problem.command.as_deref().map(|command| with_data(command, data)));
         lines.extend(advice.iter().map(|line| format!("{INDENT}{}", paint(line.trim_end(), FAINT, colour))));
     }
-    if judgement.problems.len() > problems_max {
+    if report.problems.len() > problems_max {
         let command = with_data("fogfun status --all", data);
-        lines.push(format!("{INDENT}and {} more: {command}", judgement.problems.len() - problems_max));
+        lines.push(format!("{INDENT}and {} more: {command}", report.problems.len() - problems_max));
     }
-    if !judgement.problems.is_empty() {
+    if !report.problems.is_empty() {
         lines.push(String::new());
     }
     lines
@@ -332,16 +331,16 @@ fn print_all(status: &Value) {
 /// Answers `--healthy` and `--serves`. A stopped node passes neither.
 fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let status = ask_running_node(&arguments.data)?;
-    let judgement = judge(&status, wall_ms());
+    let report = judge(&status, wall_ms());
     let has_copy = status.node.cluster.is_some() && !arguments.serves;
     if !status.node.serving && !has_copy {
-        return Err(Failure(Exit::Failed, judgement.headline));
+        return Err(Failure(Exit::Failed, report.headline));
     }
     if !arguments.serves {
-        health_check::check(&status, &judgement)?;
+        health_check::check(&status, &report)?;
     }
-    print(&judgement.headline);
-    judgement.problems.iter().for_each(|problem| print(&problem.text));
+    print(&report.headline);
+    report.problems.iter().for_each(|problem| print(&problem.text));
     Ok(Exit::Done)
 }
 

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_advice::judgement::{HealthReport, judge};
+use fogfun_advice::health::{HealthReport, judge};
 use fogfun_advice::processes::{FunctionServer, servers};
 use fogfun_advice::referral;
 use fogfun_core::admin::{AdminRequest, FunctionStatus, Status};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use fogfun_advice::judgement::{HealthReport, Problem, judge};
+use fogfun_advice::health::{HealthReport, Problem, judge};
 use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;

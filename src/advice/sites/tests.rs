@@ -1,5 +1,5 @@
 use super::*;
-use crate::judgement::judge;
+use crate::health::judge;
 use crate::metrics::{self, HostSensors};
 
 const NOW_MS: u64 = 100 * 3_600_000;
@@ -160,10 +160,10 @@ fn the_worst_sites_come_first_and_are_named_among_thousands() {
 fn many_stalled_sites_are_one_need_and_leave_the_hub_healthy() {
     let sessions: Vec<_> = (0..100).map(|number| session(&number.to_string(), &stalled())).collect();
     let status = hub(&sessions, &[]);
-    let judgement = judge(&status, 0);
-    assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
-    assert!(judgement.problems[0].text.ends_with("; and 97 more") && !judgement.problems[0].is_of_board());
-    assert!(crate::health_check::check(&status, &judgement).is_ok());
+    let report = judge(&status, 0);
+    assert_eq!(report.headline, "Running, but 1 problem needs attention");
+    assert!(report.problems[0].text.ends_with("; and 97 more") && !report.problems[0].is_of_board());
+    assert!(crate::health_check::check(&status, &report).is_ok());
 }
 
 #[test]
@@ -199,9 +199,9 @@ fn lost_results_are_a_need_for_a_day_and_leave_the_hub_healthy() {
         let lost = json!([{ "topic": "set/north", "at_ms": NOW_MS - hours * 3_600_000 }]);
         let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
         listener.sites.as_mut().unwrap().lost_results = serde_json::from_value(lost).unwrap();
-        let judgement = judge(&status, 0);
-        assert_eq!(judgement.problems.first().map(|problem| problem.text.as_str()), expected);
-        assert!(crate::health_check::check(&status, &judgement).is_ok());
+        let report = judge(&status, 0);
+        assert_eq!(report.problems.first().map(|problem| problem.text.as_str()), expected);
+        assert!(crate::health_check::check(&status, &report).is_ok());
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fogfun_advice::copies::{ReplicaSummary, copies};
-use fogfun_advice::judgement::{HealthReport, Problem, judge};
+use fogfun_advice::health::{HealthReport, Problem, judge};
 use fogfun_core::admin::Status;
 use fogfun_core::admin::backups::{self, BackupStatus};
 use fogfun_core::admin::status::HostStatus;
@@ -59,29 +59,29 @@ impl BoardState {
 pub(super) fn show(arguments: &arguments::ClusterStatus) -> Result<Exit, Failure> {
     let status = status::ask_running_node(&arguments.data)?;
     let copies = copies(&status.node);
-    let judgement = judge(&status, wall_ms());
+    let report = judge(&status, wall_ms());
     if arguments.json {
-        print(&json_of(&status.node, &copies, &judgement).to_string());
+        print(&json_of(&status.node, &copies, &report).to_string());
     } else {
-        print_text(&status, &copies, &judgement, &arguments.data);
+        print_text(&status, &copies, &report, &arguments.data);
     }
-    Ok(exit_of(&status.node, &copies, &judgement))
+    Ok(exit_of(&status.node, &copies, &report))
 }
 
-fn exit_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthReport) -> Exit {
+fn exit_of(node: &HostStatus, copies: &[ReplicaSummary], report: &HealthReport) -> Exit {
     let Some(cluster) = &node.cluster else {
         return if node.serving { Exit::Done } else { Exit::Failed };
     };
-    let is_missing = copies.iter().any(|copy| copy.away_ms.is_some())
-        || judgement.problems.iter().any(Problem::is_of_board);
+    let is_missing =
+        copies.iter().any(|copy| copy.away_ms.is_some()) || report.problems.iter().any(Problem::is_of_board);
     match copies.iter().any(|copy| copy.serves) {
         false => Exit::Failed,
-        true if is_missing || cluster.has_obstacles() || judgement.is_stalled() => Exit::Degraded,
+        true if is_missing || cluster.has_obstacles() || report.is_stalled() => Exit::Degraded,
         true => Exit::Done,
     }
 }
 
-fn json_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthReport) -> Value {
+fn json_of(node: &HostStatus, copies: &[ReplicaSummary], report: &HealthReport) -> Value {
     let board = |copy: &ReplicaSummary| {
         let mut board = json!(copy);
         board["state"] = json!(BoardState::new(copy, copies));
@@ -90,15 +90,15 @@ fn json_of(node: &HostStatus, copies: &[ReplicaSummary], judgement: &HealthRepor
     let cluster = node.cluster.clone().unwrap_or_default();
     json!({
         "is_cluster": node.cluster.is_some(),
-        "headline": judgement.headline,
-        "needs": judgement.problems,
+        "headline": report.headline,
+        "needs": report.problems,
         "boards": copies.iter().map(board).collect::<Vec<_>>(),
         "joining": cluster.joining,
         "backups": cluster.backups,
     })
 }
 
-fn print_text(status: &Status, copies: &[ReplicaSummary], judgement: &HealthReport, data: &Path) {
+fn print_text(status: &Status, copies: &[ReplicaSummary], report: &HealthReport, data: &Path) {
     let Some(cluster) = &status.node.cluster else {
         return print("This board is not part of a cluster.");
     };
@@ -110,7 +110,7 @@ fn print_text(status: &Status, copies: &[ReplicaSummary], judgement: &HealthRepo
     rows.extend(
         cluster.joining.iter().map(|name| vec![name.clone(), "joining, receiving a copy".to_owned()]),
     );
-    let lines = status::answer(judgement, data, usize::MAX, size().0, ColourMode::choose());
+    let lines = status::answer(report, data, usize::MAX, size().0, ColourMode::choose());
     put(&format!("{}\n", lines.join("\n")));
     // The table is empty, and not printed, while the boards have not formed a cluster yet.
     if !rows.is_empty() {

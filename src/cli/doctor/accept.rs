@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_host::node::pause::RepairRequestReply;
 use fogfun_host::operator::admin;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fogfun_advice::judgement;
+use fogfun_advice::health;
 use fogfun_advice::metrics::{HostSensors, THROTTLED_FLAGS};
 use fogfun_core::admin::{AlarmKind, LargeState, Platform, Status};
 use fogfun_host::connections::broker_probe::BrokerFacts;
@@ -127,7 +127,7 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Check
     let role = if node.serving { "active" } else { not_serving };
     let mut found = vec![CheckResult::ok("node", role)];
     // Lost connections are left out here, because `doctor` checks the brokers itself.
-    let problems = judgement::judge(status, 0)
+    let problems = health::judge(status, 0)
         .problems
         .into_iter()
         .filter(|problem| problem.kind != AlarmKind::Disconnected);
@@ -304,7 +304,7 @@ pub(super) fn broker(
             "use MQTT 5 if the broker has it: with a lower limit, a broker may silently drop results",
         );
         found.push(CheckResult::warn(&name, text, advice));
-    } else if receive_maximum < judgement::AMPLE_WINDOW {
+    } else if receive_maximum < health::AMPLE_WINDOW {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
         let advice = remedy(
             "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit",
@@ -651,6 +651,6 @@ mod tests {
         let found = node(&status, "", Path::new("data"));
         assert_eq!((found[1].check.as_str(), found[1].severity), ("state-large", Warn));
         assert!(found[1].text.contains(r#"`parts` of a/b "x""#));
-        assert!(judgement::judge(&status, 0).problems.is_empty());
+        assert!(health::judge(&status, 0).problems.is_empty());
     }
 }

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 pub use clone_check::DataDirectoryConflict;
-use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_advice::health::THIS_BOARD;
 use fogfun_cluster::BoardId;
 use fogfun_cluster::twins::TwinDetector;
 use fogfun_core::admin::AlarmKind;

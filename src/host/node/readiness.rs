@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fogfun_advice::judgement::obstacles;
+use fogfun_advice::health::obstacles;
 use fogfun_cluster::MemberInput;
 use fogfun_cluster::peer_info::BoardFault;
 use fogfun_core::admin::status::ClusterStatus;

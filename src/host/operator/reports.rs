@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_advice::methods::only_skipping;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, ReportedAlarm, SiteReport, Status};
 use fogfun_core::connector::ConnectorConfig;
@@ -57,15 +57,15 @@ pub(crate) fn start(
 /// Builds a site's status report for its hub. Returns `None` while the node starts or stops without an alarm,
 /// because most of the status rules apply only to a node that is serving.
 fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<SiteReport> {
-    let judgement = judge(status, wall_ms());
-    if !status.node.serving && judgement.problems.is_empty() {
+    let health_report = judge(status, wall_ms());
+    if !status.node.serving && health_report.problems.is_empty() {
         return None;
     }
     let alarms =
-        judgement.problems.into_iter().map(|it| ReportedAlarm { kind: it.kind.into(), text: it.text });
+        health_report.problems.into_iter().map(|it| ReportedAlarm { kind: it.kind.into(), text: it.text });
     let build = option_env!("FOGFUN_BUILD").map(|build| format!("+{build}")).unwrap_or_default();
     let report = SiteReport {
-        headline: judgement.headline,
+        headline: health_report.headline,
         alarms: alarms.collect(),
         skipping: only_skipping(status),
         fogfun_version: format!("{}{build}", status.node.version),

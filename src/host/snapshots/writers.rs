@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use fogfun_advice::judgement::{THIS_BOARD, has_vote};
+use fogfun_advice::health::{THIS_BOARD, has_vote};
 use fogfun_core::admin::backups;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus};
 

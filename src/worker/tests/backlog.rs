@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::{CONNECTOR_TYPE, Key};

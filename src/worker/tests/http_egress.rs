@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
 use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, DriverMessage, WallClock};
 use fogfun_core::limits::WorkerLimits;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::Status;
 use fogfun_core::connector::durable_queue::DurableQueue;
 use fogfun_core::connector::io::DriverMessage;

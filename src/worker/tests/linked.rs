@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, Status};
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use fogfun_core::value::key_group::Placement;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use fogfun_advice::health::judge;
 use fogfun_advice::health_check;
-use fogfun_advice::judgement::judge;
 use fogfun_core::admin::{QueueKind, Status};
 use serde_json::json;
 

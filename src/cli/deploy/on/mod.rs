@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_advice::health::THIS_BOARD;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 

@@ -9,7 +9,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
-use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_advice::health::THIS_BOARD;
 
 use super::plan::may_stop;
 use super::{POLL_INTERVAL, Rollout};

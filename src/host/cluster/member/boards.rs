@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_advice::health::THIS_BOARD;
 use fogfun_advice::referral;
 use fogfun_cluster::{BoardId, CommandRefusal, Member, MissingMemberWatch};
 use fogfun_core::admin::{AdminReply, AdminRequest};

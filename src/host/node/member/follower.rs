@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use embassy_time::Instant;
-use fogfun_advice::judgement::{THIS_BOARD, gets_copy, has_vote};
+use fogfun_advice::health::{THIS_BOARD, gets_copy, has_vote};
 use fogfun_advice::referral;
 use fogfun_cluster::{MemberOutput, ReplicatedInput};
 use fogfun_core::admin::status::{ClusterStatus, HostStatus};

@@ -1,6 +1,6 @@
 //! An egress changes its session while the former one still has its results.
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 
 use super::*;
 
@@ -83,11 +83,11 @@ fn o11_a_former_session_that_cannot_connect_holds_up_only_its_own_egresses() {
 #[test]
 fn o11_status_names_that_session_and_the_command_that_ends_the_wait() {
     let mut plant = separated_while_barred();
-    let judgement = judge(&status(&mut plant), 0);
-    let problem = judgement.problems.iter().find(|problem| problem.kind == "former-session").unwrap();
+    let report = judge(&status(&mut plant), 0);
+    let problem = report.problems.iter().find(|problem| problem.kind == "former-session").unwrap();
     assert!(problem.text.starts_with("test/valve sends nothing"), "{}", problem.text);
     assert_eq!(problem.command.as_deref(), Some("fogfun messages drop fogfun/outputs"));
-    assert!(!judgement.is_stalled());
+    assert!(!report.is_stalled());
 
     plant.bench.drop_results(&TypeName::from_static("fogfun/outputs"));
     plant.live();

@@ -1,6 +1,6 @@
 //! Shared sessions at a broker that has a small window, or that disconnects at a forbidden topic.
 
-use fogfun_advice::judgement::judge;
+use fogfun_advice::health::judge;
 
 use super::*;
 

@@ -22,7 +22,7 @@ pub(super) fn check_intake(status: &Status, clock: &UnixTimeConverter) -> Option
 mod tests {
     use serde_json::json;
 
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     #[test]
     fn a_closed_intake_says_why_and_what_to_do() {
@@ -31,9 +31,9 @@ mod tests {
             let worker = json!({ "intake_closed": { "why": why, "since_ms": since_ms } });
             judge(&json!({ "node": node, "workers": [{ "intake_closed": null }, worker] }).into(), 1_000_000)
         };
-        let judgement = judged("records", 50_000);
-        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
-        assert!(judgement.problems[0].text.contains("wait for a broker"));
+        let report = judged("records", 50_000);
+        assert_eq!(report.headline, "Stalled: 1 problem needs attention");
+        assert!(report.problems[0].text.contains("wait for a broker"));
         assert_eq!(judged("records", 99_000).headline, "All is well", "not for a moment");
         assert_eq!(judged("log", 50_000).problems, [], "the log says so itself");
     }

@@ -134,7 +134,7 @@ fn check_migration(status: &Status) -> Option<Problem> {
 mod tests {
     use serde_json::json;
 
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     #[test]
     fn unused_states_come_with_a_command_that_a_shell_can_read() {
@@ -186,8 +186,8 @@ mod tests {
     fn an_unused_attribute_is_named_once_for_all_workers() {
         let unused = json!([{ "function_type": "home/meter", "state": "last", "attribute": "kwh" }]);
         let worker = json!({ "endpoints": [{ "unused_attributes": unused }] });
-        let judgement = judge(&json!({ "node": { "serving": true }, "workers": [worker, worker] }).into(), 0);
-        let [problem] = &judgement.problems[..] else { panic!("{judgement:?}") };
+        let report = judge(&json!({ "node": { "serving": true }, "workers": [worker, worker] }).into(), 0);
+        let [problem] = &report.problems[..] else { panic!("{report:?}") };
         assert!(
             problem.text.contains("`last` of home/meter") && problem.text.contains("`kwh`"),
             "{problem:?}"

@@ -144,8 +144,8 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
 
     let mut problems = check_faults(cluster, &node.platform);
-    // If `check_faults` has reported this board's storage fault, the same fault from `check_storage` is dropped
-    // below.
+    // If `check_faults` has reported this board's storage fault, the same fault from `check_storage` is
+    // dropped below.
     let has_own_faults = has_own(cluster);
     // Records that Kafka deleted unread (a gap) are reported by `check_gaps`, not as lost storage.
     let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
@@ -614,16 +614,16 @@ mod tests {
         }
     }
 
-    fn texts(judgement: &HealthReport) -> Vec<&str> {
-        judgement.problems.iter().map(|problem| &problem.text[..]).collect()
+    fn texts(report: &HealthReport) -> Vec<&str> {
+        report.problems.iter().map(|problem| &problem.text[..]).collect()
     }
 
     #[test]
     fn nothing_to_do_needs_no_words() {
         let well =
             WorkerStatus { connectors: vec![connector("a/in", "connected", None)], ..Default::default() };
-        let judgement = judged(NodeStatus::default(), vec![well]);
-        assert_eq!(judgement, HealthReport { headline: "All is well".to_owned(), problems: Vec::new() });
+        let report = judged(NodeStatus::default(), vec![well]);
+        assert_eq!(report, HealthReport { headline: "All is well".to_owned(), problems: Vec::new() });
         let new = json!({ "node": { "serving": true, "control": NodeStatus::default() } });
         assert_eq!(judge(&new.into(), 0).headline, "Running, and waiting for a first message");
         assert_eq!(judge(&Status::default(), 0).headline, "The node is starting or stopping");
@@ -640,13 +640,10 @@ mod tests {
         };
         assert_eq!(away(999_000).problems, []);
         assert_eq!(away(999_000).headline, "Running, and waiting for a connection to attic:1883");
-        let judgement = away(940_000);
-        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
-        assert_eq!(
-            texts(&judgement),
-            ["There is no connection to the broker attic:1883: Connection refused"]
-        );
-        assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 60_000));
+        let report = away(940_000);
+        assert_eq!(report.headline, "Running, but 1 problem needs attention");
+        assert_eq!(texts(&report), ["There is no connection to the broker attic:1883: Connection refused"]);
+        assert_eq!(report.problems[0].since_ms, Some(WALL_MS - 60_000));
     }
 
     #[test]
@@ -674,10 +671,10 @@ mod tests {
             let node = json!({ "serving": true, "runtime_ms": runtime_ms, "uptime_ms": runtime_ms });
             judge(&json!({ "node": node, "workers": [{ "sessions": sessions }] }).into(), WALL_MS)
         };
-        let judgement = at(60_000, Some(5_000));
-        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
-        assert!(texts(&judgement)[0].ends_with("missing for a period of 45 seconds"), "{judgement:?}");
-        assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 55_000));
+        let report = at(60_000, Some(5_000));
+        assert_eq!(report.headline, "Running, but 1 problem needs attention");
+        assert!(texts(&report)[0].ends_with("missing for a period of 45 seconds"), "{report:?}");
+        assert_eq!(report.problems[0].since_ms, Some(WALL_MS - 55_000));
         assert!(texts(&at(60_000, None))[0].ends_with("downtime, and until 10 seconds ago"));
         assert_eq!(at(3_649_999, None).problems[0].kind, "session-lost");
         assert_eq!(at(3_650_000, None).headline, "All is well");
@@ -688,8 +685,8 @@ mod tests {
         let away = connector("a/out", "waiting", Some(940_000));
         let away = ConnectorStatus { peer: Some("attic:80".to_owned()), is_on_demand: true, ..away };
         let worker = WorkerStatus { connectors: vec![away], ..WorkerStatus::default() };
-        let judgement = judged(NodeStatus::default(), vec![worker]);
-        let advice = &judgement.problems[0].advice;
+        let report = judged(NodeStatus::default(), vec![worker]);
+        let advice = &report.problems[0].advice;
         assert!(advice.contains("`giveUpAfter`") && advice.contains("`give_up_after`"), "{advice}");
     }
 
@@ -759,15 +756,15 @@ mod tests {
             ..connector("a/doors", "connected", None)
         };
         let worker = WorkerStatus { connectors: vec![refused, deaf], ..Default::default() };
-        let judgement = judged(NodeStatus::default(), vec![worker]);
+        let report = judged(NodeStatus::default(), vec![worker]);
         assert_eq!(
-            texts(&judgement),
+            texts(&report),
             [
                 "There is no connection to the broker attic:1883: the broker says 0x87, not authorized",
                 "The broker attic:1883 does not let a/doors subscribe to home/+/door"
             ]
         );
-        assert!(judgement.problems[0].advice.starts_with("Check the user name and password."));
+        assert!(report.problems[0].advice.starts_with("Check the user name and password."));
     }
 
     #[test]
@@ -788,9 +785,9 @@ mod tests {
     fn the_advice_for_one_dead_letter_is_in_the_singular() {
         let dead_letter_piles = vec![group("a/in", "not-number", 1, "why", 5_000)];
         let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
-        let judgement = judged(NodeStatus::default(), vec![worker]);
-        assert_eq!(texts(&judgement), ["1 message of a/in is set aside: home/attic: why"]);
-        assert_eq!(judgement.problems[0].advice, "Fix the cause, then retry or drop it.");
+        let report = judged(NodeStatus::default(), vec![worker]);
+        assert_eq!(texts(&report), ["1 message of a/in is set aside: home/attic: why"]);
+        assert_eq!(report.problems[0].advice, "Fix the cause, then retry or drop it.");
     }
 
     #[test]
@@ -815,16 +812,16 @@ mod tests {
         ];
         let several = judged(NodeStatus::default(), vec![of(vec![group("a/f", "", 2, "too hot", 5_000)])]);
         assert_eq!(texts(&several), ["a/f could not handle 2 messages; the last one: too hot"]);
-        let judgement = judged(NodeStatus::default(), workers);
-        assert_eq!(judgement.headline, "Running, but 2 problems need attention");
+        let report = judged(NodeStatus::default(), workers);
+        assert_eq!(report.headline, "Running, but 2 problems need attention");
         assert_eq!(
-            texts(&judgement),
+            texts(&report),
             [
                 "a/bill could not handle 1 message: no price",
                 "7 messages of a/in are set aside; the last one: home/attic: `y` is no number"
             ]
         );
-        let [bill, readings] = &judgement.problems[..] else { panic!("{judgement:?}") };
+        let [bill, readings] = &report.problems[..] else { panic!("{report:?}") };
         assert_eq!(bill.link.as_deref(), Some("why/a/bill/a%20b%2Fc"));
         assert_eq!(bill.command.as_deref(), Some("fogfun dlq list --type a/bill"));
         assert_eq!(readings.command.as_deref(), Some("fogfun dlq list --id a/in --reason not-number"));
@@ -911,10 +908,10 @@ mod tests {
             messages_unbound: vec![("a/old".to_owned(), 3)],
             ..Default::default()
         };
-        let judgement = judged(NodeStatus::default(), vec![worker]);
-        assert_eq!(judgement.headline, "Stalled: 3 problems need attention");
-        assert_eq!(judgement.problems[0].kind, "dead-letter");
-        assert_eq!(judgement.problems[1].text, "Functions do not answer: refused: no (at http://b/f)");
+        let report = judged(NodeStatus::default(), vec![worker]);
+        assert_eq!(report.headline, "Stalled: 3 problems need attention");
+        assert_eq!(report.problems[0].kind, "dead-letter");
+        assert_eq!(report.problems[1].text, "Functions do not answer: refused: no (at http://b/f)");
         let write_blocked = NodeStatus { write_blocked: Some("no space".to_owned()), ..Default::default() };
         assert_eq!(judged(write_blocked, Vec::new()).headline, "Stalled: 1 problem needs attention");
     }

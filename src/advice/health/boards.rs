@@ -322,8 +322,8 @@ mod tests {
         report_on(json!({ "serves": "attic", "majority": 2, "boards": boards, "away": ["cellar"] }))
     }
 
-    fn only(judgement: &HealthReport) -> &str {
-        let [problem] = &judgement.problems[..] else { panic!("{judgement:?}") };
+    fn only(report: &HealthReport) -> &str {
+        let [problem] = &report.problems[..] else { panic!("{report:?}") };
         &problem.text
     }
 
@@ -331,31 +331,28 @@ mod tests {
     fn a_board_that_is_away_is_told_and_a_majority_halts() {
         let boards = |away_ms: u64| json!([{ "away_ms": null }, { "away_ms": away_ms }, { "away_ms": null }]);
         assert_eq!(with(boards(4_000)).headline, "This board is a standby for attic");
-        let judgement = with(boards(6_000));
-        assert_eq!(judgement.headline, "This board is a standby for attic, but 1 problem needs attention");
-        assert!(only(&judgement).ends_with("if one more board fails, the cluster stops"), "{judgement:?}");
-        let judgement = report_on(json!({ "waits": "1 of 3 are there", "away": ["attic", "cellar"] }));
-        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
-        assert_eq!(only(&judgement), "No board is active: 1 of 3 are there. Missing: attic, cellar");
+        let report = with(boards(6_000));
+        assert_eq!(report.headline, "This board is a standby for attic, but 1 problem needs attention");
+        assert!(only(&report).ends_with("if one more board fails, the cluster stops"), "{report:?}");
+        let report = report_on(json!({ "waits": "1 of 3 are there", "away": ["attic", "cellar"] }));
+        assert_eq!(report.headline, "Stalled: 1 problem needs attention");
+        assert_eq!(only(&report), "No board is active: 1 of 3 are there. Missing: attic, cellar");
     }
 
     #[test]
     fn repeated_takeovers_are_a_stall_whichever_board_is_active_just_now() {
         for serves in [json!(null), json!("attic"), json!("this board")] {
-            let judgement = report_on(json!({ "serves": serves, "majority": 2, "takeovers": 6 }));
-            assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
-            assert!(only(&judgement).starts_with("No board stays active: 6 takeovers"));
+            let report = report_on(json!({ "serves": serves, "majority": 2, "takeovers": 6 }));
+            assert_eq!(report.headline, "Stalled: 1 problem needs attention");
+            assert!(only(&report).starts_with("No board stays active: 6 takeovers"));
         }
     }
 
     #[test]
     fn a_copy_that_stands_still_is_reported_unless_its_cause_is_known() {
-        let judgement = with(json!([{ "name": "cellar", "is_stuck": true }]));
-        assert_eq!(
-            only(&judgement),
-            "The copy of the state on cellar has stopped following the active board"
-        );
-        assert!(judgement.problems[0].is_of_board() && !judgement.is_stalled());
+        let report = with(json!([{ "name": "cellar", "is_stuck": true }]));
+        assert_eq!(only(&report), "The copy of the state on cellar has stopped following the active board");
+        assert!(report.problems[0].is_of_board() && !report.is_stalled());
         let away = json!({ "name": "cellar", "is_stuck": true, "away_ms": 6_000 });
         let full = json!({ "name": "cellar", "is_stuck": true, "faults": [{ "kind": "disk-full" }] });
         for board in [away, full] {
@@ -367,74 +364,70 @@ mod tests {
 
     #[test]
     fn a_board_that_a_third_one_reaches_is_not_away() {
-        let judgement = with(json!([{ "name": "cellar", "away_ms": 6_000, "heard_by": ["attic"] }]));
-        assert_eq!(only(&judgement), "This board cannot reach cellar, although another board can");
+        let report = with(json!([{ "name": "cellar", "away_ms": 6_000, "heard_by": ["attic"] }]));
+        assert_eq!(only(&report), "This board cannot reach cellar, although another board can");
     }
 
     #[test]
     fn boards_that_hold_different_things_are_told() {
-        let judgement = report_on(json!({ "compared": { "other": ["attic"] } }));
-        assert_eq!(only(&judgement), "The state on attic differed from that of the other boards");
-        let judgement = report_on(json!({ "serves": "attic", "disputed": ["attic", "cellar"] }));
-        assert_eq!(
-            only(&judgement),
-            "attic, cellar have different copies of the state, and no majority agrees"
-        );
+        let report = report_on(json!({ "compared": { "other": ["attic"] } }));
+        assert_eq!(only(&report), "The state on attic differed from that of the other boards");
+        let report = report_on(json!({ "serves": "attic", "disputed": ["attic", "cellar"] }));
+        assert_eq!(only(&report), "attic, cellar have different copies of the state, and no majority agrees");
     }
 
     #[test]
     fn a_name_that_leads_nowhere_is_told_though_all_boards_are_there() {
         let links = json!({ "not_found": ["kitchn"] });
-        let judgement = report_on(json!({ "majority": 2, "boards": [{}, {}, {}], "links": links }));
-        assert_eq!(only(&judgement), "Cannot resolve a name in --peers: kitchn");
+        let report = report_on(json!({ "majority": 2, "boards": [{}, {}, {}], "links": links }));
+        assert_eq!(only(&report), "Cannot resolve a name in --peers: kitchn");
     }
 
     #[test]
     fn a_board_that_cannot_join_says_why() {
-        let judgement = report_on(json!({ "waits": "the others let in two", "joins": true }));
+        let report = report_on(json!({ "waits": "the others let in two", "joins": true }));
         assert_eq!(
-            judgement.headline,
+            report.headline,
             "This board is waiting to join the cluster, and 1 problem needs attention"
         );
-        assert_eq!(only(&judgement), "The others let in two");
-        let judgement =
-            report_on(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
+        assert_eq!(only(&report), "The others let in two");
+        let report = report_on(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
         assert_eq!(
-            judgement.headline,
+            report.headline,
             "This board is waiting to join the cluster, and 1 problem needs attention"
         );
         let refused = format!("10.0.0.3:7077: {OTHER_KEY}");
         let not_reached = json!({ "attic": "10.0.0.2:7077: refused", "cellar": refused });
-        let judgement =
+        let report =
             report_on(json!({ "waits": "1 of 3 are there", "links": { "not_reached": not_reached } }));
-        assert_eq!(only(&judgement), "Boards with a different cluster key: cellar");
+        assert_eq!(only(&report), "Boards with a different cluster key: cellar");
     }
 
     #[test]
     fn a_damaged_log_that_prevents_an_election_is_told_with_a_way_out() {
-        let judgement = report_on(
+        let report = report_on(
             json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic"], "away": ["cellar"] }),
         );
-        assert!(only(&judgement).starts_with("No board is active: the log of attic is damaged"));
-        assert!(only(&judgement).ends_with("Missing: cellar") && judgement.is_stalled());
-        assert!(judgement.problems[0].advice.contains("stop all boards but the most up-to-date one"));
+        assert!(only(&report).starts_with("No board is active: the log of attic is damaged"));
+        assert!(only(&report).ends_with("Missing: cellar") && report.is_stalled());
+        assert!(report.problems[0].advice.contains("stop all boards but the most up-to-date one"));
     }
 
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
-        let judgement =
+        let report =
             report_on(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
         assert_eq!(
-            judgement.headline,
+            report.headline,
             "This board has not found an active board, and is looking for the others"
         );
-        assert_eq!(judgement.problems, []);
+        assert_eq!(report.problems, []);
     }
 
     #[test]
     fn a_standby_that_has_lost_its_leader_is_not_starting() {
-        let judgement = report_on(json!({ "majority": 2, "boards": [{}, {}, {}] }));
-        assert!(judgement.headline.starts_with("This board has not found an active board"), "{judgement:?}");
+        let report = report_on(json!({ "majority": 2, "boards": [{}, {}, {}] }));
+        assert!(report.headline.starts_with("This board has not found an active board"), "{report:?}");
     }
 
     #[test]
@@ -449,24 +442,23 @@ mod tests {
 
     #[test]
     fn a_refused_board_does_not_hide_that_copies_are_missing() {
-        let judgement =
+        let report =
             report_on(json!({ "serves": "shed", "boards": [{}], "wanted": 3, "refused": ["attic"] }));
-        let kinds: Vec<_> = judgement.problems.iter().map(|problem| problem.kind.as_str()).collect();
+        let kinds: Vec<_> = report.problems.iter().map(|problem| problem.kind.as_str()).collect();
         assert_eq!(kinds, ["second-cluster", "boards-missing"]);
     }
 
     #[test]
     fn a_twin_is_named_although_the_cluster_is_complete() {
-        let judgement =
-            report_on(json!({ "serves": "attic", "twins": [{ "name": "loft", "of": "cellar" }] }));
-        assert_eq!(only(&judgement), "loft has the same identity as cellar, so the cluster refuses it");
+        let report = report_on(json!({ "serves": "attic", "twins": [{ "name": "loft", "of": "cellar" }] }));
+        assert_eq!(only(&report), "loft has the same identity as cellar, so the cluster refuses it");
     }
 
     #[test]
     fn a_spare_says_when_it_replaces_a_board() {
-        let judgement = report_on(json!({ "spare": true, "joins": true }));
-        assert!(only(&judgement).contains("`--replace-after`"));
-        assert!(judgement.problems[0].advice.contains("To replace it now"));
+        let report = report_on(json!({ "spare": true, "joins": true }));
+        assert!(only(&report).contains("`--replace-after`"));
+        assert!(report.problems[0].advice.contains("To replace it now"));
     }
 
     #[test]
@@ -480,10 +472,10 @@ mod tests {
         }));
         let spare =
             report_on(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
-        for judgement in [member, spare] {
+        for report in [member, spare] {
             let words = "cellar came back with an empty data directory, and will rejoin in 20 seconds";
-            assert!(only(&judgement).ends_with(words), "{judgement:?}");
-            assert!(judgement.problems[0].advice.starts_with("If its data is lost, just wait"));
+            assert!(only(&report).ends_with(words), "{report:?}");
+            assert!(report.problems[0].advice.starts_with("If its data is lost, just wait"));
         }
         let second_spare =
             report_on(json!({ "spare": true, "joins": true, "replacement": replacement("cellar") }));
@@ -500,9 +492,9 @@ mod tests {
 
     #[test]
     fn several_damaged_logs_are_named_in_the_plural() {
-        let judgement =
+        let report =
             report_on(json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic", "shed"] }));
-        assert!(only(&judgement).starts_with("No board is active: the logs of attic and shed are damaged"));
+        assert!(only(&report).starts_with("No board is active: the logs of attic and shed are damaged"));
     }
 
     #[test]

@@ -96,8 +96,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::health::{HealthReport, judge};
     use crate::health_check::{FailedCheck, check};
-    use crate::judgement::{HealthReport, judge};
 
     /// A node at the runtime time 100 s, with one worker for each endpoint.
     fn status(mut node: Value, endpoints: &[Value]) -> Status {
@@ -126,10 +126,10 @@ mod tests {
 
     #[test]
     fn two_ids_without_an_answer_for_30_s_are_a_stall_that_names_the_oldest_call() {
-        let judgement = judged(&[waits(70), waits(60)]);
-        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
+        let report = judged(&[waits(70), waits(60)]);
+        assert_eq!(report.headline, "Stalled: 1 problem needs attention");
         let text = "`f.py` answers no call, although 2 ids wait; the oldest call is for a/f/60";
-        assert_eq!(judgement.problems[0].text, text);
+        assert_eq!(report.problems[0].text, text);
     }
 
     #[test]

@@ -109,7 +109,7 @@ mod tests {
     use fogfun_core::admin::questions::QuestionFailure;
     use serde_json::{Value, json};
 
-    use crate::judgement::{HealthReport, judge};
+    use crate::health::{HealthReport, judge};
 
     fn judged(connection: &str, flink: Value) -> HealthReport {
         judged_at(60_000, connection, flink)

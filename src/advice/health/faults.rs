@@ -173,10 +173,10 @@ mod tests {
     #[test]
     fn each_board_tells_what_is_wrong_with_another() {
         let boards = [(THIS_BOARD, None, None), ("attic", None, None), ("cellar", Some("disk-full"), None)];
-        let judgement = judged(true, &boards);
-        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
+        let report = judged(true, &boards);
+        assert_eq!(report.headline, "Running, but 1 problem needs attention");
         assert_eq!(
-            judgement.problems[0].text,
+            report.problems[0].text,
             "The disk of cellar is full, so it keeps no copy: if one more board fails, the cluster stops"
         );
         assert!(judged(false, &boards).headline.ends_with("but 1 problem needs attention"));
@@ -185,11 +185,9 @@ mod tests {
     #[test]
     fn a_fault_of_this_board_is_told_once_and_halts_nothing_alone() {
         let boards = [(THIS_BOARD, Some("read-only"), None), ("attic", None, None), ("cellar", None, None)];
-        let judgement = judged(false, &boards);
-        assert_eq!(judgement.problems.len(), 1, "{judgement:?}");
-        assert!(
-            !judgement.problems[0].halts && judgement.problems[0].text.starts_with("The disk of this board")
-        );
+        let report = judged(false, &boards);
+        assert_eq!(report.problems.len(), 1, "{report:?}");
+        assert!(!report.problems[0].halts && report.problems[0].text.starts_with("The disk of this board"));
     }
 
     #[test]
@@ -199,11 +197,11 @@ mod tests {
             ("attic", Some("of a later version"), None),
             ("cellar", None, None),
         ];
-        let judgement = judged(true, &boards);
-        assert_eq!(judgement.headline, "Stalled: 2 problems need attention");
+        let report = judged(true, &boards);
+        assert_eq!(report.headline, "Stalled: 2 problems need attention");
         assert!(
-            judgement.problems.iter().all(|problem| problem.text.ends_with("so the cluster has stopped")),
-            "{judgement:?}"
+            report.problems.iter().all(|problem| problem.text.ends_with("so the cluster has stopped")),
+            "{report:?}"
         );
     }
 
@@ -211,16 +209,16 @@ mod tests {
     fn boards_that_disagree_about_their_number_are_not_told_to_wait() {
         let why = "this board was started with --boards 3, and attic with --boards 5";
         let cluster = json!({ "other_number": why, "waits": "3 of 3 boards are there" });
-        let judgement = judge(&json!({ "node": { "cluster": cluster } }).into(), 0);
-        assert_eq!(judgement.problems.len(), 1);
-        assert_eq!(judgement.problems[0].text, format!("No board is active: {why}"));
+        let report = judge(&json!({ "node": { "cluster": cluster } }).into(), 0);
+        assert_eq!(report.problems.len(), 1);
+        assert_eq!(report.problems[0].text, format!("No board is active: {why}"));
     }
 
     #[test]
     fn a_board_that_has_lost_something_still_keeps_a_copy() {
         let boards = [(THIS_BOARD, None, None), ("attic", Some("degraded"), None), ("cellar", None, None)];
-        let judgement = judged(true, &boards);
-        assert_eq!(judgement.problems[0].text, "The storage of attic has lost data: log-1: no space");
+        let report = judged(true, &boards);
+        assert_eq!(report.problems[0].text, "The storage of attic has lost data: log-1: no space");
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(super) fn check_stopped_groups(status: &Status) -> Option<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     #[test]
     fn a_node_is_stalled_if_damage_stops_its_listener() {

@@ -14,7 +14,7 @@ pub(super) const ROLLOUT: &str = "During a rollout this is expected. If the roll
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::judgement::{Problem, judge};
+    use crate::health::{Problem, judge};
 
     fn first_problem(cluster: Value) -> Problem {
         judge(&json!({ "node": { "platform": "pod", "cluster": cluster } }).into(), 0).problems.remove(0)

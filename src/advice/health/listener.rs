@@ -136,7 +136,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     fn headline(listener: &serde_json::Value) -> String {
         let workers = json!([{ "sessions": [{ "connection": "connected", "listener": listener }] }]);

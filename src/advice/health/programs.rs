@@ -155,7 +155,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::judgement::judge;
+    use crate::health::judge;
 
     /// The problems of a node with the program `f.py`, while `endpoint` has been down for long.
     fn problems(mut program: Value, mut endpoint: Value) -> Vec<Problem> {

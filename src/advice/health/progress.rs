@@ -133,7 +133,7 @@ mod tests {
     use fogfun_core::admin::AlarmKind;
     use serde_json::{Value, json};
 
-    use crate::judgement::{HealthReport, judge};
+    use crate::health::{HealthReport, judge};
 
     const STALLED: &str = "Stalled: 1 problem needs attention";
 
@@ -149,8 +149,8 @@ mod tests {
         judge(&json!({ "node": node, "workers": [{ "sessions": [connector] }] }).into(), 0)
     }
 
-    fn kinds(judgement: &HealthReport) -> Vec<AlarmKind> {
-        judgement.problems.iter().map(|problem| problem.kind).collect()
+    fn kinds(report: &HealthReport) -> Vec<AlarmKind> {
+        report.problems.iter().map(|problem| problem.kind).collect()
     }
 
     #[test]
