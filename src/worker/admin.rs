@@ -141,7 +141,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 Ok(AdminReply::Done { count: self.send_test_record(now, &topic, payload.as_bytes()) })
             }
             AdminRequest::Migrate { migration } => {
-                self.with_migrator(now, |migrator, parts| migrator.begin(parts, migration))
+                self.with_migrator(now, |migrator, context| migrator.begin(context, migration))
                     .map_err(TaskError::Refused)?;
                 Ok(AdminReply::Migration { status: self.passes.migrator.latest().map(Box::new) })
             }

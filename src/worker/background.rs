@@ -137,7 +137,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             } = self;
             let are_timers_moving = downtime.as_ref().is_some_and(|downtime| downtime.is_moving_timers());
             let arrivals = storage.arrivals();
-            let parts = catch_up::CatchUpContext {
+            let context = catch_up::CatchUpContext {
                 connectors,
                 timers,
                 instances,
@@ -147,7 +147,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 channels,
                 outputs,
             };
-            if !lifecycle.catch_up_mut().is_some_and(|catch_up| catch_up.step(now, parts)) {
+            if !lifecycle.catch_up_mut().is_some_and(|catch_up| catch_up.step(now, context)) {
                 return;
             }
         }
@@ -205,7 +205,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         act: impl FnOnce(&mut Migrator, &mut MigrationContext<'_, B>) -> T,
     ) -> T {
         let has_spare_memory = self.has_room_to_list();
-        let mut parts = MigrationContext {
+        let mut context = MigrationContext {
             now,
             config: &self.config,
             account: &self.account,
@@ -223,7 +223,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             is_offline: self.lifecycle.is_offline(),
             has_spare_memory,
         };
-        let outcome = act(&mut self.passes.migrator, &mut parts);
+        let outcome = act(&mut self.passes.migrator, &mut context);
 
         // A migration renames or deletes states without a call.
         self.large_states.forget(|function_type| self.instances.is_paused_for_migration(function_type));

@@ -252,12 +252,12 @@ impl CatchUp {
 
     /// Advances the catch-up: sends one queued item to a worker, or reports to the coordinator if the open
     /// round is done. Returns whether to call it again at once.
-    pub(super) fn step(&mut self, now: Instant, mut parts: CatchUpContext<'_>) -> bool {
+    pub(super) fn step(&mut self, now: Instant, mut context: CatchUpContext<'_>) -> bool {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.handle_timeout(now);
             self.outbox.extend(std::iter::from_fn(|| coordinator.poll_item()));
             if let Some(text) = coordinator.take_warning() {
-                parts.outputs.event(AlarmKind::CatchUpIncomplete, text);
+                context.outputs.event(AlarmKind::CatchUpIncomplete, text);
             }
         }
 
@@ -265,34 +265,34 @@ impl CatchUp {
             if to == self.own {
                 self.receive(now, to, item);
             } else {
-                parts.channels.pass(to, ChannelItem::CatchUp(Box::new(item)));
+                context.channels.pass(to, ChannelItem::CatchUp(Box::new(item)));
             }
             return true;
         }
 
         if self.search_at.is_some_and(|due| due <= now) {
             self.search_at = Some(now + SEARCH_INTERVAL);
-            self.find_failing(&mut parts);
+            self.find_failing(&mut context);
         }
 
         let Some(mut open) = self.round.take() else { return false };
         // During and after a move to Flink, a round waits for nothing, because the move controls timers and
         // ticks.
-        let is_here = parts.connectors.phase() == MovePhase::Here;
-        self.awaited = if is_here { self.find_awaited(now, &mut open, &mut parts) } else { None };
+        let is_here = context.connectors.phase() == MovePhase::Here;
+        self.awaited = if is_here { self.find_awaited(now, &mut open, &mut context) } else { None };
         if self.awaited.is_some() {
             open.check_at = now + CHECK_INTERVAL;
             self.round = Some(open);
             return false;
         }
 
-        let mut queued_for = |to: WorkerIndex| if to == self.own { 0 } else { parts.channels.queued(to) };
+        let mut queued_for = |to: WorkerIndex| if to == self.own { 0 } else { context.channels.queued(to) };
         let report = RoundReport {
             number: open.round.number,
             sent: (0..self.workers).map(|to| queued_for(WorkerIndex(to))).collect(),
-            has_messages: parts.instances.held().envelopes > 0,
-            first_timer_ms: if is_here { parts.timers.overdue_ms(now) } else { None },
-            first_tick_ms: if is_here { parts.connectors.overdue_ms(now, &self.failing) } else { None },
+            has_messages: context.instances.held().envelopes > 0,
+            first_timer_ms: if is_here { context.timers.overdue_ms(now) } else { None },
+            first_tick_ms: if is_here { context.connectors.overdue_ms(now, &self.failing) } else { None },
             given_up: open.given_up,
         };
         self.outbox.push_back((COORDINATOR, CatchUpItem::Report(report)));
@@ -317,14 +317,14 @@ impl CatchUp {
             && (timers.overdue_ms(now).is_some() || connectors.overdue_ms(now, &self.failing).is_some())
     }
 
-    fn find_failing(&mut self, parts: &mut CatchUpContext<'_>) {
-        for (_, instance) in parts.instances.iter() {
+    fn find_failing(&mut self, context: &mut CatchUpContext<'_>) {
+        for (_, instance) in context.instances.iter() {
             if self.failing.len() < FAILING_MAX
-                && fails(instance, parts.instances, parts.remote)
+                && fails(instance, context.instances, context.remote)
                 && !self.failing.contains(&instance.address)
             {
                 self.failing.push(instance.address.clone());
-                self.tell_others(&CatchUpItem::Failing(instance.address.clone()), parts.channels);
+                self.tell_others(&CatchUpItem::Failing(instance.address.clone()), context.channels);
             }
         }
     }
@@ -341,36 +341,39 @@ impl CatchUp {
         &self,
         now: Instant,
         open: &mut OpenRound,
-        parts: &mut CatchUpContext<'_>,
+        context: &mut CatchUpContext<'_>,
     ) -> Option<WaitReason> {
         let round = &open.round;
         if now < self.reading_until {
             return Some(WaitReason::Sockets);
         }
         if round.waits_for_records && open.mailboxes.is_none() {
-            if let Some((name, what)) = parts.connectors.awaited(now) {
+            if let Some((name, what)) = context.connectors.awaited(now) {
                 return Some(WaitReason::Connector { name: name.clone(), what });
             }
-            if parts.are_timers_moving || self.is_clock_outdated {
+            if context.are_timers_moving || self.is_clock_outdated {
                 return Some(WaitReason::Clock);
             }
         }
         for (from, sent) in round.sent_here.iter().enumerate() {
-            if from != self.own.0 && parts.channels.received_from(WorkerIndex(from)) < *sent {
+            if from != self.own.0 && context.channels.received_from(WorkerIndex(from)) < *sent {
                 return Some(WaitReason::OtherWorkers);
             }
         }
-        let mut overdue =
-            parts.timers.overdue_ms(now).into_iter().chain(parts.connectors.overdue_ms(now, &self.failing));
+        let mut overdue = context
+            .timers
+            .overdue_ms(now)
+            .into_iter()
+            .chain(context.connectors.overdue_ms(now, &self.failing));
         if overdue.any(|due_ms| round.hold.releases(due_ms)) {
             return Some(WaitReason::EarlierTimers);
         }
         if !round.waits_for_records {
             return None;
         }
-        let begin_scan = || MailboxScan { last_arrivals: parts.arrivals.to_vec(), position: 0 };
+        let begin_scan = || MailboxScan { last_arrivals: context.arrivals.to_vec(), position: 0 };
         let instance =
-            open.mailboxes.get_or_insert_with(begin_scan).advance(parts.instances, parts.remote)?;
+            open.mailboxes.get_or_insert_with(begin_scan).advance(context.instances, context.remote)?;
         Some(WaitReason::Function(instance.address.function_type().clone()))
     }
 }

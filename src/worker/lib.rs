@@ -395,7 +395,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.connectors.moving().recover(self.storage.base());
 
         if let Some(sessions) = start.sessions {
-            self.with_migrator(now, |migrator, parts| migrator.declare(parts));
+            self.with_migrator(now, |migrator, context| migrator.declare(context));
             if start.is_log_full {
                 self.expiry.hurry(now);
             }
@@ -415,7 +415,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             for operation in unfinished.operations {
                 self.end_operation(now, operation, OperationOutcome::Unknown);
             }
-            self.with_migrator(now, |migrator, parts| migrator.resume(parts));
+            self.with_migrator(now, |migrator, context| migrator.resume(context));
         } else {
             self.lifecycle.rest();
             self.connectors.count_records_offline(
@@ -517,7 +517,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.sweep(now);
         }
         if self.poll_migration_timeout().is_some_and(|due| due <= now) {
-            self.with_migrator(now, |migrator, parts| migrator.step(parts));
+            self.with_migrator(now, |migrator, context| migrator.step(context));
             self.overtaking.reset();
             self.journal.outdate_baselines();
         }
@@ -558,7 +558,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
             Broadcast::SameModule => self.passes.migrator.on_same_module(now),
             Broadcast::NameChecked(index, check) => {
-                self.with_migrator(now, |migrator, parts| migrator.on_name_checked(parts, index, check));
+                self.with_migrator(now, |migrator, context| migrator.on_name_checked(context, index, check));
             }
             Broadcast::Stop(deadline) => {
                 self.lifecycle.stop(deadline);

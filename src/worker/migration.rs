@@ -123,21 +123,21 @@ impl Migrator {
 
     /// Compares the module's renames with the stored former names, blocks or redirects the affected function
     /// types, and begins a pending rename if it can. Must be called before the first message.
-    pub(super) fn declare(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
-        if parts.phase.has_left() {
+    pub(super) fn declare(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
+        if context.phase.has_left() {
             return;
         }
-        self.renames.declare(parts.config.renames.clone());
-        for rename in &parts.config.renames {
-            if rename.present_type().is_some_and(|new| parts.config.application.is_in_program(&new)) {
+        self.renames.declare(context.config.renames.clone());
+        for rename in &context.config.renames {
+            if rename.present_type().is_some_and(|new| context.config.application.is_in_program(&new)) {
                 self.renames.set_name_check(rename, NameCheck::Unanswered);
             }
         }
-        parts.instances.set_redirections(self.renames.redirections());
-        if coordinator_of(parts.config) == parts.config.index {
-            self.store_former_names(parts);
+        context.instances.set_redirections(self.renames.redirections());
+        if coordinator_of(context.config) == context.config.index {
+            self.store_former_names(context);
         }
-        self.begin_declared(parts);
+        self.begin_declared(context);
     }
 
     pub(super) fn await_same_module(&mut self) {
@@ -151,31 +151,31 @@ impl Migrator {
 
     pub(super) fn on_name_checked(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         index: usize,
         check: NameCheck,
     ) {
-        self.renames.set_name_check(&parts.config.renames[index], check);
-        parts.instances.set_redirections(self.renames.redirections());
+        self.renames.set_name_check(&context.config.renames[index], check);
+        context.instances.set_redirections(self.renames.redirections());
         // Resume the paused functions, unless a migration is running, which resumes them when it ends.
-        if !parts.instances.has_migration_pause() {
-            parts.instances.resume_after_migration();
+        if !context.instances.has_migration_pause() {
+            context.instances.resume_after_migration();
         }
-        self.due = Some(parts.now);
+        self.due = Some(context.now);
     }
 
     /// Starts the module's next rename, if this worker is the coordinator and nothing blocks the rename.
-    fn begin_declared(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
-        if self.can_begin(parts.config)
+    fn begin_declared(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
+        if self.can_begin(context.config)
             && !self.awaits_boards
             && self.refusal.is_none()
             && let Some(rename) = self.renames.next_pending()
         {
-            let workers = parts.config.placement.worker_count();
+            let workers = context.config.placement.worker_count();
             self.coordinator =
                 Some(MigrationCoordinator::new(rename.migration(), MigrationStage::Check, workers));
             self.is_unattended = true;
-            self.resume(parts);
+            self.resume(context);
         }
     }
 
@@ -185,9 +185,9 @@ impl Migrator {
 
     /// On the coordinating worker, tells all workers to run the migration's current stage, unless they were
     /// told already.
-    pub(super) fn resume(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
+    pub(super) fn resume(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
         if let Some(item) = self.coordinator.as_mut().and_then(MigrationCoordinator::announce) {
-            self.send_to_all(parts, &item);
+            self.send_to_all(context, &item);
         }
     }
 
@@ -195,7 +195,7 @@ impl Migrator {
     /// for the operator.
     pub(super) fn begin(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         migration: Migration,
     ) -> Result<(), String> {
         let plan = MigrationPlan::new(&migration)?;
@@ -212,20 +212,20 @@ impl Migrator {
                     return Err(format!("module.yaml renames {rename}: remove that rename first"));
                 }
                 if let Some(new) = plan.renaming().map(|renaming| renaming.new)
-                    && !parts.is_offline
-                    && parts.config.application.binding(&new).is_none()
+                    && !context.is_offline
+                    && context.config.application.binding(&new).is_none()
                 {
                     return Err(format!(
                         "no function is bound to the type `{new}`: correct the name, or start the version that \
                          has the function, or rename while the node is stopped"
                     ));
                 }
-                let workers = parts.config.placement.worker_count();
+                let workers = context.config.placement.worker_count();
                 self.coordinator = Some(MigrationCoordinator::new(migration, MigrationStage::Check, workers));
             }
         }
         self.is_unattended = false;
-        self.resume(parts);
+        self.resume(context);
         Ok(())
     }
 
@@ -272,24 +272,24 @@ impl Migrator {
     }
 
     /// Handles the queued orders and reports from the workers, and migrates one page of entries.
-    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
+    pub(super) fn step(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
         // Wait for the epoch barriers of all workers. A message that precedes one is stored with the epoch
         // being committed, so the mailboxes must not change before it arrives.
-        if parts.channels.awaits_barrier() {
-            self.due = Some(parts.now + STEP_PAUSE);
+        if context.channels.awaits_barrier() {
+            self.due = Some(context.now + STEP_PAUSE);
             return;
         }
 
-        self.begin_declared(parts);
+        self.begin_declared(context);
         while let Some((from, item)) = self.inbox.pop_front() {
-            self.handle_item(parts, from, item);
+            self.handle_item(context, from, item);
         }
 
         self.due = None;
         let Some(sweep) = &mut self.sweep else { return };
-        let pause = match sweep.step(parts) {
+        let pause = match sweep.step(context) {
             StepOutcome::NoRoom => {
-                self.due = Some(parts.now + NO_ROOM_PAUSE);
+                self.due = Some(context.now + NO_ROOM_PAUSE);
                 return;
             }
             StepOutcome::Made => STEP_PAUSE,
@@ -300,22 +300,22 @@ impl Migrator {
         if report.is_done {
             self.sweep = None;
         } else {
-            self.due = Some(parts.now + pause);
+            self.due = Some(context.now + pause);
         }
 
-        let coordinator = coordinator_of(parts.config);
-        if coordinator == parts.config.index {
+        let coordinator = coordinator_of(context.config);
+        if coordinator == context.config.index {
             // Send the report in the next step, so that a read that keeps failing does not cause a busy loop.
             self.inbox.push_back((coordinator, MigrationItem::Report(report)));
-            self.due = Some(parts.now + pause);
+            self.due = Some(context.now + pause);
         } else {
-            self.send(parts, coordinator, MigrationItem::Report(report));
+            self.send(context, coordinator, MigrationItem::Report(report));
         }
     }
 
     fn handle_item(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         from: WorkerIndex,
         item: MigrationItem,
     ) {
@@ -325,7 +325,7 @@ impl Migrator {
                     unreachable!("the coordinator has checked it")
                 };
                 if let Some(pause) = plan.pause(stage) {
-                    parts.instances.pause_for_migration(pause);
+                    context.instances.pause_for_migration(pause);
                 }
                 self.sweep = Some(MigrationSweep::new(plan, stage));
             }
@@ -336,27 +336,27 @@ impl Migrator {
                 match coordinator.handle_report(from, report) {
                     StageDecision::Wait => {}
                     StageDecision::Advance(migration, stage) => {
-                        store(parts, &MIGRATION_KEY, Some(encode_migration(&migration, stage)));
+                        store(context, &MIGRATION_KEY, Some(encode_migration(&migration, stage)));
                         self.renames.on_begun(&migration);
-                        self.store_former_names(parts);
-                        self.resume(parts);
+                        self.store_former_names(context);
+                        self.resume(context);
                     }
-                    StageDecision::EndUnchanged(outcome) => self.end(parts, outcome),
+                    StageDecision::EndUnchanged(outcome) => self.end(context, outcome),
                     StageDecision::Finish(outcome) => {
                         let text = describe_done(coordinator.migration());
-                        store(parts, &MIGRATION_KEY, None);
+                        store(context, &MIGRATION_KEY, None);
                         if !self.has_found_nothing(&outcome) {
-                            parts.outputs.event(AlarmKind::StatesMigrated, text);
+                            context.outputs.event(AlarmKind::StatesMigrated, text);
                         }
-                        self.end(parts, outcome);
+                        self.end(context, outcome);
                     }
                 }
             }
             MigrationItem::End(former_names) => {
                 self.renames.set_stored(former_names);
-                parts.instances.set_redirections(self.renames.redirections());
-                parts.instances.resume_after_migration();
-                self.begin_declared(parts);
+                context.instances.set_redirections(self.renames.redirections());
+                context.instances.resume_after_migration();
+                self.begin_declared(context);
             }
         }
     }
@@ -367,16 +367,16 @@ impl Migrator {
         self.is_unattended && outcome.found.entries == 0
     }
 
-    fn end(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>, mut outcome: MigrationStatus) {
+    fn end(&mut self, context: &mut MigrationContext<'_, impl BaseRead>, mut outcome: MigrationStatus) {
         if let Some(coordinator) = self.coordinator.take()
             && outcome.problem.is_none()
         {
             outcome.has_freed_name = self.renames.on_done(coordinator.migration());
-            self.store_former_names(parts);
+            self.store_former_names(context);
         }
         if self.is_unattended {
             if let Some(problem) = &outcome.problem {
-                parts
+                context
                     .outputs
                     .event(AlarmKind::MigrationUnfinished, format!("`{}`: {problem}", outcome.command));
             } else if self.has_found_nothing(&outcome) {
@@ -384,39 +384,39 @@ impl Migrator {
                     "`{}` found no states to move; if there should be some, check `formerly` in module.yaml",
                     outcome.command
                 );
-                parts.outputs.event(AlarmKind::StatesMigrated, text);
+                context.outputs.event(AlarmKind::StatesMigrated, text);
             }
             self.refusal = outcome.problem;
         } else {
             self.refusal = None;
             self.outcome = Some(outcome);
         }
-        self.send_to_all(parts, &MigrationItem::End(self.renames.stored().to_vec()));
+        self.send_to_all(context, &MigrationItem::End(self.renames.stored().to_vec()));
     }
 
-    fn store_former_names(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) {
+    fn store_former_names(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
         if self.renames.take_change() {
             let names = self.renames.stored();
-            store(parts, &FORMER_NAMES_KEY, (!names.is_empty()).then(|| encode_former_names(names)));
+            store(context, &FORMER_NAMES_KEY, (!names.is_empty()).then(|| encode_former_names(names)));
         }
     }
 
-    fn send_to_all(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>, item: &MigrationItem) {
-        for worker in parts.config.placement.workers() {
-            self.send(parts, worker, item.clone());
+    fn send_to_all(&mut self, context: &mut MigrationContext<'_, impl BaseRead>, item: &MigrationItem) {
+        for worker in context.config.placement.workers() {
+            self.send(context, worker, item.clone());
         }
     }
 
     fn send(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         to: WorkerIndex,
         item: MigrationItem,
     ) {
-        if to == parts.config.index {
-            self.receive(parts.now, to, item);
+        if to == context.config.index {
+            self.receive(context.now, to, item);
         } else {
-            parts.channels.pass(to, ChannelItem::Migration(Box::new(item)));
+            context.channels.pass(to, ChannelItem::Migration(Box::new(item)));
         }
     }
 }
@@ -436,9 +436,9 @@ fn describe_done(migration: &Migration) -> String {
 }
 
 /// Writes or deletes a key in the working epoch.
-fn store(parts: &mut MigrationContext<'_, impl BaseRead>, key: &Key<'_>, value: Option<Vec<u8>>) {
-    parts.storage.write(key.to_vec(), value);
-    parts.epochs.mark_dirty(parts.now);
+fn store(context: &mut MigrationContext<'_, impl BaseRead>, key: &Key<'_>, value: Option<Vec<u8>>) {
+    context.storage.write(key.to_vec(), value);
+    context.epochs.mark_dirty(context.now);
 }
 
 /// The pause between two pages of a migration, which leaves time for connectors, commits and other functions.

@@ -69,15 +69,15 @@ pub(super) fn accept_posted(
     let Some((record, purpose)) = Record::from_message(posted) else {
         unreachable!("the caller checked that the message holds a posted record")
     };
-    let parts = record.parts();
-    let mut publish = record.received(&parts, purpose);
-    let qos_max = routes::matching(config.subscriptions(), parts.topic).map(|topic| topic.qos).max();
+    let fields = record.fields();
+    let mut publish = record.received(&fields, purpose);
+    let qos_max = routes::matching(config.subscriptions(), fields.topic).map(|topic| topic.qos).max();
     publish.qos = qos_max.map_or(publish.qos, |qos| qos.min(publish.qos));
 
     let mut may_keep = |worker: &mut dyn WorkerApi| {
-        let is_allowed = parts.origin.is_none_or(&mut *may_dead_letter);
+        let is_allowed = fields.origin.is_none_or(&mut *may_dead_letter);
         if !is_allowed {
-            let topic = parts.topic.escape_debug();
+            let topic = fields.topic.escape_debug();
             worker.drop_record(
                 AlarmKind::ClientLettersDropped,
                 &format!("dropped an invalid record on `{topic}`: its client sent too many of them"),
@@ -86,10 +86,10 @@ pub(super) fn accept_posted(
         is_allowed
     };
 
-    if parts.packet_bytes() <= (config.packet_bytes_max as usize) {
+    if fields.packet_bytes() <= (config.packet_bytes_max as usize) {
         decode_each(config, &publish, &mut |mut decoded, route| {
             if let (Some(true), Ok(DecodedRecord { headers: Some(headers), .. })) =
-                (parts.is_of_site, &mut decoded)
+                (fields.is_of_site, &mut decoded)
             {
                 Arc::make_mut(headers).push(OF_SITE, b"true".as_slice());
             }
@@ -98,7 +98,7 @@ pub(super) fn accept_posted(
             }
         });
     } else if may_keep(worker) {
-        dead_letter_oversized(config, &publish, parts.packet_bytes(), worker);
+        dead_letter_oversized(config, &publish, fields.packet_bytes(), worker);
     }
 }
 

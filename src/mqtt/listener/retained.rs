@@ -45,21 +45,21 @@ struct PreviousValueSummary {
 
 /// Returns the topic and the payload of a stored retained value.
 pub fn decode_retained(stored: &[u8]) -> Option<(&str, &[u8])> {
-    RecordFields::decode(stored).map(|parts| (parts.topic, parts.payload))
+    RecordFields::decode(stored).map(|fields| (fields.topic, fields.payload))
 }
 
 /// Stores or deletes the value of the record's topic [3.3.1-5 to -7].
-pub(super) fn retain(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
-    let key = retained_key(parts.topic);
+pub(super) fn retain(record: &Record, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
+    let key = retained_key(fields.topic);
     let before = value_before(&key, record, context);
     let is_same = before.is_some_and(|before| before.is_same);
-    let waits = !is_same && (context.state.is_damaged || parts.is_relayed() && !context.worker.has_room());
+    let waits = !is_same && (context.state.is_damaged || fields.is_relayed() && !context.worker.has_room());
 
     let bytes = (key.len() + record.bytes().len()) as u64;
     let bytes_before = before.map_or(0, |before| before.bytes);
-    let is_kept = !parts.payload.is_empty()
-        && (bytes <= bytes_before || fits_base(bytes - bytes_before, parts, context))
-        && (!waits || fits_memory(record, parts, context));
+    let is_kept = !fields.payload.is_empty()
+        && (bytes <= bytes_before || fits_base(bytes - bytes_before, fields, context))
+        && (!waits || fits_memory(record, fields, context));
 
     if bytes_before > 0 {
         uncount(bytes_before, context);
@@ -74,24 +74,24 @@ pub(super) fn retain(record: &Record, parts: &RecordFields<'_>, context: &mut Li
     if !is_changed {
         // Nothing to write. But the identical earlier value may be uncommitted, and must be durable before
         // this record is acknowledged.
-        if !parts.is_relayed() && context.state.lazy_due.is_some() {
+        if !fields.is_relayed() && context.state.lazy_due.is_some() {
             context.worker.commit();
         }
     } else if waits {
-        let value = value.map(|record| context.state.pool.share(record, parts));
+        let value = value.map(|record| context.state.pool.share(record, fields));
         keep_unwritten(key, value, context);
     } else {
-        write(key, value, parts, context);
+        write(key, value, fields, context);
     }
 }
 
 /// Sets or clears the retained value of one of the node's metrics, in memory only.
-pub(super) fn retain_metric(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
-    let key = retained_key(parts.topic);
-    if parts.payload.is_empty() {
+pub(super) fn retain_metric(record: &Record, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
+    let key = retained_key(fields.topic);
+    if fields.payload.is_empty() {
         context.state.retained.metrics.remove(&key);
     } else {
-        let value = context.state.pool.share(record, parts);
+        let value = context.state.pool.share(record, fields);
         context.state.retained.metrics.insert(key, Some(value));
     }
 }
@@ -140,13 +140,13 @@ pub(super) fn read_page(
     let mut bytes = 0;
     let mut expired = Vec::new();
     scan(filter, &prefix, after, context, &mut |key, value| {
-        match value.parts() {
-            Some(parts) if parts.is_expired(now) => {
+        match value.fields() {
+            Some(fields) if fields.is_expired(now) => {
                 if let RetainedValue::Stored(stored) = value {
                     expired.push((key.to_vec(), (key.len() + stored.len()) as u64));
                 }
             }
-            Some(parts) if matches(filter, parts.topic) => {
+            Some(fields) if matches(filter, fields.topic) => {
                 let record = match value {
                     RetainedValue::Stored(stored) => pool.load(stored),
                     RetainedValue::InMemory(record) => Some(Rc::clone(record)),
@@ -177,10 +177,10 @@ enum RetainedValue<'a> {
 }
 
 impl<'a> RetainedValue<'a> {
-    fn parts(self) -> Option<RecordFields<'a>> {
+    fn fields(self) -> Option<RecordFields<'a>> {
         match self {
             Self::Stored(bytes) => RecordFields::decode(bytes),
-            Self::InMemory(record) => Some(record.parts()),
+            Self::InMemory(record) => Some(record.fields()),
         }
     }
 }
@@ -260,20 +260,20 @@ fn value_before(
     before
 }
 
-fn fits_base(growth: u64, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn fits_base(growth: u64, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.state.status.retained_bytes + growth <= context.state.config.stored_bytes_max;
     if !fits {
-        let topic = quoted_excerpt(parts.topic);
+        let topic = quoted_excerpt(fields.topic);
         let text = format!("retained values have reached their storage limit; {topic} is not retained");
         context.event(AlarmKind::RetainedFull, &text);
     }
     fits
 }
 
-fn fits_memory(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn fits_memory(record: &Record, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.state.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
-        let topic = quoted_excerpt(parts.topic);
+        let topic = quoted_excerpt(fields.topic);
         let text = format!(
             "cannot store retained values, and memory is full; {topic} is not \
             retained"
@@ -283,11 +283,11 @@ fn fits_memory(record: &Record, parts: &RecordFields<'_>, context: &mut Listener
     fits
 }
 
-fn write(key: Vec<u8>, value: Option<&Record>, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
-    let topic = TopicHash::new(parts.topic);
+fn write(key: Vec<u8>, value: Option<&Record>, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
+    let topic = TopicHash::new(fields.topic);
     let value = value.map(|record| record.bytes().to_vec());
     context.state.retained.forget_unwritten(&key);
-    if parts.is_relayed() {
+    if fields.is_relayed() {
         context.write_lazily(key, value, LAZILY);
         context.state.retained.uncommitted.remove(&topic);
     } else {

@@ -217,8 +217,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let page_bytes = self.account.share(MemoryShare::Page);
         let has_room = self.has_room_to_list();
         let Self { storage, instances, channels, outputs, .. } = self;
-        let parts = ListingContext { own, storage, instances, channels, outputs, page_bytes, has_room };
-        if let Some((connector, page)) = self.connectors.listings.step(now, parts) {
+        let context = ListingContext { own, storage, instances, channels, outputs, page_bytes, has_room };
+        if let Some((connector, page)) = self.connectors.listings.step(now, context) {
             self.handle_connector_input(now, connector, ConnectorInput::Ids(page));
         }
         self.advance_move(now);

@@ -119,22 +119,22 @@ impl IdListings {
     pub(super) fn step(
         &mut self,
         now: Instant,
-        mut parts: ListingContext<'_, impl BaseRead>,
+        mut context: ListingContext<'_, impl BaseRead>,
     ) -> Option<(ConnectorIndex, IdPage)> {
         let first = self.poll_timeout().filter(|due| *due <= now)?;
         let mut pending = self.pending.remove(self.pending.iter().position(|pending| pending.due == first)?);
         let connector = pending.connector;
         match pending.stage {
-            ListingStage::Leaving { to, behind } if parts.channels.has_sent(to, behind) => {
-                parts.channels.pass(to, ChannelItem::IdQuery(Box::new((connector, pending.query))));
+            ListingStage::Leaving { to, behind } if context.channels.has_sent(to, behind) => {
+                context.channels.pass(to, ChannelItem::IdQuery(Box::new((connector, pending.query))));
                 return None;
             }
             ListingStage::Leaving { .. } => {}
-            _ if pending.is_for_page() && !parts.has_room && now < pending.since + ROOM_WAIT_MAX => {}
-            ListingStage::Arrived { from } => match self.list(now, &mut pending, &mut parts) {
-                Some(page) if from == parts.own => return Some((connector, page)),
+            _ if pending.is_for_page() && !context.has_room && now < pending.since + ROOM_WAIT_MAX => {}
+            ListingStage::Arrived { from } => match self.list(now, &mut pending, &mut context) {
+                Some(page) if from == context.own => return Some((connector, page)),
                 Some(page) => {
-                    parts.channels.pass(from, ChannelItem::IdPage(Box::new((connector, page))));
+                    context.channels.pass(from, ChannelItem::IdPage(Box::new((connector, page))));
                     return None;
                 }
                 None => {}

@@ -157,16 +157,16 @@ impl MigrationSweep {
         self.waits_for_fold
     }
 
-    pub(super) fn step(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> StepOutcome {
-        self.waits_for_fold = !parts.has_spare_memory && parts.epochs.folded() < self.written;
+    pub(super) fn step(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) -> StepOutcome {
+        self.waits_for_fold = !context.has_spare_memory && context.epochs.folded() < self.written;
         // A delete continues even if storage is full, because it makes room.
-        let is_storage_full = parts.account.is_storage_full() && self.plan.action != Action::Delete;
+        let is_storage_full = context.account.is_storage_full() && self.plan.action != Action::Delete;
         if self.stage != MigrationStage::Check
-            && (self.waits_for_fold || is_storage_full || parts.epochs.is_full())
+            && (self.waits_for_fold || is_storage_full || context.epochs.is_full())
         {
             return StepOutcome::NoRoom;
         }
-        self.report.problem = self.run_task(parts).err().map(|error| error.to_string());
+        self.report.problem = self.run_task(context).err().map(|error| error.to_string());
         // A problem during the check aborts the migration. A later stage cannot be undone, so it is retried.
         self.report.is_done = match self.report.problem {
             Some(_) => self.stage == MigrationStage::Check,
@@ -179,23 +179,23 @@ impl MigrationSweep {
         }
     }
 
-    fn run_task(&mut self, parts: &mut MigrationContext<'_, impl BaseRead>) -> Result<(), TaskError> {
-        if self.stage == MigrationStage::Check && parts.phase != MovePhase::Here {
+    fn run_task(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) -> Result<(), TaskError> {
+        if self.stage == MigrationStage::Check && context.phase != MovePhase::Here {
             return Err(TaskError::refused(IS_MOVING));
         }
-        parts.require_sound_storage()?;
+        context.require_sound_storage()?;
         let rest = match self.tasks.front().cloned() {
             None => TaskProgress::Nothing,
-            Some(SweepTask::Count) => self.count(parts)?,
-            Some(SweepTask::ClearTargets(target)) => self.clear_targets(parts, &target)?,
-            Some(SweepTask::ReaddressTimers) => self.readdress_timers(parts)?,
-            Some(SweepTask::JoinMailboxes(renaming)) => self.join_mailboxes(parts, &renaming)?,
-            Some(SweepTask::MoveMessages(renaming)) => self.move_messages(parts, &renaming)?,
-            Some(SweepTask::MoveDeadLetters(renaming)) => self.move_dead_letters(parts, &renaming)?,
-            Some(SweepTask::MoveStates) => self.move_states(parts)?,
+            Some(SweepTask::Count) => self.count(context)?,
+            Some(SweepTask::ClearTargets(target)) => self.clear_targets(context, &target)?,
+            Some(SweepTask::ReaddressTimers) => self.readdress_timers(context)?,
+            Some(SweepTask::JoinMailboxes(renaming)) => self.join_mailboxes(context, &renaming)?,
+            Some(SweepTask::MoveMessages(renaming)) => self.move_messages(context, &renaming)?,
+            Some(SweepTask::MoveDeadLetters(renaming)) => self.move_dead_letters(context, &renaming)?,
+            Some(SweepTask::MoveStates) => self.move_states(context)?,
         };
         // A read skips a group that it finds damaged, and that group stays stopped until the next start.
-        parts.require_sound_storage()?;
+        context.require_sound_storage()?;
         if rest == TaskProgress::Nothing {
             self.tasks.pop_front();
             self.cursor.clear();
@@ -203,12 +203,12 @@ impl MigrationSweep {
         Ok(())
     }
 
-    fn count(&mut self, parts: &MigrationContext<'_, impl BaseRead>) -> Result<TaskProgress, TaskError> {
-        let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
+    fn count(&mut self, context: &MigrationContext<'_, impl BaseRead>) -> Result<TaskProgress, TaskError> {
+        let (page, next) = context.read_states(&self.plan.source, &self.cursor)?;
         for entry in &page {
             if self.count_entry(entry)
                 && let Some(target) = &self.plan.target
-                && parts.has_counterpart(entry, target)?
+                && context.has_counterpart(entry, target)?
             {
                 self.report.counts.conflicts += 1;
                 self.report.conflict.get_or_insert_with(|| {
@@ -236,20 +236,20 @@ impl MigrationSweep {
     /// tables do not mix.
     fn clear_targets(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         target: &StateScope,
     ) -> Result<TaskProgress, TaskError> {
-        let (page, next) = parts.read_states(target, &self.cursor)?;
+        let (page, next) = context.read_states(target, &self.cursor)?;
         for state in page.chunk_by(|one, other| one.address == other.address && one.name == other.name) {
-            if parts.has_counterpart(&state[0], &self.plan.source)? {
+            if context.has_counterpart(&state[0], &self.plan.source)? {
                 for entry in state {
-                    parts.change(
+                    context.change(
                         &entry.address,
                         &entry.name,
                         Change::Delete { subkey: entry.subkey.clone() },
                     );
                 }
-                self.written = parts.epochs.working();
+                self.written = context.epochs.working();
             }
         }
         Ok(self.go_on(next))
@@ -257,31 +257,31 @@ impl MigrationSweep {
 
     fn move_states(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
     ) -> Result<TaskProgress, TaskError> {
-        let (page, next) = parts.read_states(&self.plan.source, &self.cursor)?;
+        let (page, next) = context.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
             let StateEntry { address, name, subkey, value } = entry;
-            parts.change(&address, &name, Change::Delete { subkey: subkey.clone() });
+            context.change(&address, &name, Change::Delete { subkey: subkey.clone() });
             if let Some(target) = &self.plan.target {
                 let address = with_type(&address, &target.function_type);
-                parts.change(&address, target.name_for(&name), Change::Put { subkey, value });
+                context.change(&address, target.name_for(&name), Change::Put { subkey, value });
             }
-            self.written = parts.epochs.working();
+            self.written = context.epochs.working();
         }
         Ok(self.go_on(next))
     }
 
     fn readdress_timers(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
     ) -> Result<TaskProgress, BaseError> {
         let mut page = Vec::new();
-        let mut room = parts.account.page_bytes();
+        let mut room = context.account.page_bytes();
         let mut next = None;
         let after = TimerKey::from_bytes(self.cursor.clone());
-        parts.timers.visit(parts.storage.base(), &after, &mut |timer, delayed| {
+        context.timers.visit(context.storage.base(), &after, &mut |timer, delayed| {
             page.push((timer.clone(), delayed.clone()));
             room = room.saturating_sub(entry_bytes(timer, delayed));
             if room > 0 {
@@ -300,14 +300,14 @@ impl MigrationSweep {
 
             // The renamed class may have run already and set a timer with the new token. That timer replaces
             // this one.
-            let is_replaced = renamed.token != delayed.token && parts.recall_token(&sender, &renamed)?;
-            parts.timers.take_shown(&timer, &delayed, parts.epochs);
-            parts.epochs.add_dirty(entry_bytes(&timer, &delayed));
-            parts.epochs.mark_dirty(parts.now);
-            self.written = parts.epochs.working();
+            let is_replaced = renamed.token != delayed.token && context.recall_token(&sender, &renamed)?;
+            context.timers.take_shown(&timer, &delayed, context.epochs);
+            context.epochs.add_dirty(entry_bytes(&timer, &delayed));
+            context.epochs.mark_dirty(context.now);
+            self.written = context.epochs.working();
             if !is_replaced {
-                let number = parts.storage.next_arrival(timer.group());
-                parts.timers.insert(TimerKey::new(timer.due_ms(), &sender, number), renamed);
+                let number = context.storage.next_arrival(timer.group());
+                context.timers.insert(TimerKey::new(timer.due_ms(), &sender, number), renamed);
                 self.report.counts.timers += 1;
             }
         }
@@ -342,15 +342,15 @@ impl MigrationSweep {
 
     fn join_mailboxes(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
-        let instances = &*parts.instances;
+        let instances = &*context.instances;
         let moves: Vec<_> = mailboxes(instances, &renaming.new, &renaming.old)
             .filter(|(new, old)| instances.has_messages(old) || self.may_name_windows(instances, new))
             .take(MAILBOXES_MAX)
             .collect();
-        let moved = self.transfer(parts, renaming, &moves)?;
+        let moved = self.transfer(context, renaming, &moves)?;
         Ok(if moved == 0 { TaskProgress::Nothing } else { TaskProgress::More })
     }
 
@@ -367,12 +367,12 @@ impl MigrationSweep {
 
     fn move_messages(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
         let moves: Vec<_> =
-            mailboxes(parts.instances, &renaming.old, &renaming.new).take(MAILBOXES_MAX).collect();
-        let moved = self.transfer(parts, renaming, &moves)?;
+            mailboxes(context.instances, &renaming.old, &renaming.new).take(MAILBOXES_MAX).collect();
+        let moved = self.transfer(context, renaming, &moves)?;
         self.report.counts.messages += moved;
         Ok(if moved == 0 { TaskProgress::Nothing } else { TaskProgress::More })
     }
@@ -380,15 +380,15 @@ impl MigrationSweep {
     /// Moves a page of messages, from the first address of each pair to the second. Returns their number.
     fn transfer(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &TypeRename,
         moves: &[(Address, Address)],
     ) -> Result<u64, BaseError> {
-        let mut room = parts.account.page_bytes();
+        let mut room = context.account.page_bytes();
         let mut moved = 0;
         for (from, to) in moves {
-            let from = parts.instances.find_or_insert(from);
-            while let Some((mut waiting, tag)) = parts.take_first_message(from)? {
+            let from = context.instances.find_or_insert(from);
+            while let Some((mut waiting, tag)) = context.take_first_message(from)? {
                 let bytes = waiting.memory_bytes();
                 renaming.apply_to_caller(&mut waiting.envelope);
                 if let Some(message) = self.plan.rename_windows(&renaming.new, &waiting.envelope.value) {
@@ -400,16 +400,16 @@ impl MigrationSweep {
                 let is_tombstone =
                     tag == Some(TimerCancellationTag::Cancelled) && is_closed_window(&waiting.envelope.value);
                 if !is_tombstone {
-                    let arrival = parts.storage.next_arrival(to.key_group());
-                    let to = parts.instances.find_or_insert(to);
-                    parts.instances.append(waiting.since, to, arrival, waiting.envelope);
+                    let arrival = context.storage.next_arrival(to.key_group());
+                    let to = context.instances.find_or_insert(to);
+                    context.instances.append(waiting.since, to, arrival, waiting.envelope);
                     if let Some(tag) = tag {
-                        parts.instances.tag_timer(to, arrival, tag);
+                        context.instances.tag_timer(to, arrival, tag);
                     }
                 }
 
-                parts.epochs.add_dirty(bytes);
-                self.written = parts.epochs.working();
+                context.epochs.add_dirty(bytes);
+                self.written = context.epochs.working();
                 moved += 1;
                 room = room.saturating_sub(ENTRY_BYTES + bytes);
                 if room == 0 {
@@ -422,16 +422,17 @@ impl MigrationSweep {
 
     fn move_dead_letters(
         &mut self,
-        parts: &mut MigrationContext<'_, impl BaseRead>,
+        context: &mut MigrationContext<'_, impl BaseRead>,
         renaming: &TypeRename,
     ) -> Result<TaskProgress, BaseError> {
         let TypeRename { old, new } = renaming;
-        let mut room = parts.account.page_bytes();
+        let mut room = context.account.page_bytes();
         while room > 0 {
-            let moved = parts.dead_letters.move_first(parts.now, old, new, parts.storage, parts.epochs);
+            let moved =
+                context.dead_letters.move_first(context.now, old, new, context.storage, context.epochs);
             let Some(bytes) = moved? else { return Ok(TaskProgress::Nothing) };
             self.report.counts.dead_letters += 1;
-            self.written = parts.epochs.working();
+            self.written = context.epochs.working();
             room = room.saturating_sub(ENTRY_BYTES + bytes);
         }
         Ok(TaskProgress::More)

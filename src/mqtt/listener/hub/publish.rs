@@ -25,13 +25,13 @@ impl Hub {
         if context.state.config.sites.is_none() {
             return false;
         }
-        let parts = record.parts();
-        if parts.topic != REPORT_TOPIC {
+        let fields = record.fields();
+        if fields.topic != REPORT_TOPIC {
             return false;
         }
         let Some(session) = sessions.get(session_number) else { return false };
         let Some(site) = self.sites.get_mut(&session.id) else { return false };
-        let is_valid = site.on_report(context.now, parts.payload);
+        let is_valid = site.on_report(context.now, fields.payload);
         if !is_valid {
             let text = format!("dropped a record: {} sent {}", session.name(), SiteReport::INVALID);
             context.event(AlarmKind::TopicRefused, &text);
@@ -53,18 +53,18 @@ pub(crate) fn note_unrouted(
     let Some(session) = sessions.get(session_number).filter(|it| it.declared.is_some()) else {
         return false;
     };
-    let parts = record.parts();
+    let fields = record.fields();
     // Topics that begin with `$` are skipped here, because the dispatcher refuses them with its own reason
     // code.
-    if parts.retain
-        || parts.topic.starts_with('$')
-        || dispatcher.connectors.is_taken(&parts)
-        || dispatcher.has_receiver(parts.topic, sessions, context.state)
+    if fields.retain
+        || fields.topic.starts_with('$')
+        || dispatcher.connectors.is_taken(&fields)
+        || dispatcher.has_receiver(fields.topic, sessions, context.state)
     {
         return false;
     }
     if let Some(faults) = context.state.client_faults.get_mut(&session.id) {
-        faults.unrouted_topic = Some(parts.topic.to_owned());
+        faults.unrouted_topic = Some(fields.topic.to_owned());
     }
     session.is_site()
 }

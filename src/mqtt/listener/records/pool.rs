@@ -44,10 +44,10 @@ pub(crate) struct SharedRecord {
 }
 
 impl RecordPool {
-    /// Wraps a record so that several queues can share it, and counts its memory. `parts` must be decoded
+    /// Wraps a record so that several queues can share it, and counts its memory. `fields` must be decoded
     /// from `record`.
-    pub(crate) fn share(&self, record: &Record, parts: &RecordFields<'_>) -> Rc<SharedRecord> {
-        self.add(record, parts, None)
+    pub(crate) fn share(&self, record: &Record, fields: &RecordFields<'_>) -> Rc<SharedRecord> {
+        self.add(record, fields, None)
     }
 
     /// Returns the record that a stored value encodes, or `None` if the value is not a valid record.
@@ -58,7 +58,7 @@ impl RecordPool {
             return Some(known);
         }
         let record = Record::decode(value)?;
-        let shared = self.add(&record, &record.parts(), hash);
+        let shared = self.add(&record, &record.fields(), hash);
         if let Some(hash) = hash {
             self.0.loaded.borrow_mut().insert(hash, Rc::downgrade(&shared));
         }
@@ -69,14 +69,14 @@ impl RecordPool {
         self.0.bytes.get()
     }
 
-    fn add(&self, record: &Record, parts: &RecordFields<'_>, loaded_as: Option<u128>) -> Rc<SharedRecord> {
+    fn add(&self, record: &Record, fields: &RecordFields<'_>, loaded_as: Option<u128>) -> Rc<SharedRecord> {
         let shared = SharedRecord {
             record: record.clone(),
-            topic: range_in(record.bytes(), parts.topic.as_bytes()),
-            properties: range_in(record.bytes(), parts.properties),
-            payload: range_in(record.bytes(), parts.payload),
-            topic_hash: TopicHash::new(parts.topic),
-            expires_at_ms: parts.expires_at_ms,
+            topic: range_in(record.bytes(), fields.topic.as_bytes()),
+            properties: range_in(record.bytes(), fields.properties),
+            payload: range_in(record.bytes(), fields.payload),
+            topic_hash: TopicHash::new(fields.topic),
+            expires_at_ms: fields.expires_at_ms,
             loaded_as,
             pool: self.clone(),
         };
@@ -90,8 +90,8 @@ impl SharedRecord {
         &self.record
     }
 
-    pub(crate) fn parts(&self) -> RecordFields<'_> {
-        self.record.parts()
+    pub(crate) fn fields(&self) -> RecordFields<'_> {
+        self.record.fields()
     }
 
     /// The whole record, as it is stored.

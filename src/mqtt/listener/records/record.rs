@@ -69,9 +69,9 @@ pub(crate) enum ForwardReason {
 }
 
 impl Record {
-    pub(in crate::listener) fn new(parts: &RecordFields<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(encoded_bytes_max(parts));
-        encode(parts, &mut bytes);
+    pub(in crate::listener) fn new(fields: &RecordFields<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(encoded_bytes_max(fields));
+        encode(fields, &mut bytes);
         Self(bytes.into())
     }
 
@@ -115,12 +115,12 @@ impl Record {
     }
 
     pub(in crate::listener) fn to_queued(&self) -> Self {
-        Self::new(&RecordFields { is_queued: Some(true), ..self.parts() })
+        Self::new(&RecordFields { is_queued: Some(true), ..self.fields() })
     }
 
     pub(in crate::listener) fn for_subscription(&self, subscription_id: Option<u32>) -> Self {
         if subscription_id.is_some() {
-            Self::new(&RecordFields { subscription_id, ..self.parts() })
+            Self::new(&RecordFields { subscription_id, ..self.fields() })
         } else {
             self.clone()
         }
@@ -155,7 +155,7 @@ impl Record {
     }
 
     /// Decodes the record. A damaged one yields an empty topic, which the dispatcher and each ingress refuse.
-    pub(crate) fn parts(&self) -> RecordFields<'_> {
+    pub(crate) fn fields(&self) -> RecordFields<'_> {
         RecordFields::decode(&self.0).unwrap_or_default()
     }
 
@@ -172,20 +172,20 @@ impl Record {
         }
     }
 
-    /// Converts this record, decoded as `parts`, into the form in which an ingress receives it.
-    pub(crate) fn received(&self, parts: &RecordFields<'_>, purpose: ForwardReason) -> ReceivedPublish {
+    /// Converts this record, decoded as `fields`, into the form in which an ingress receives it.
+    pub(crate) fn received(&self, fields: &RecordFields<'_>, purpose: ForwardReason) -> ReceivedPublish {
         let mut publish = ReceivedPublish {
-            topic: parts.topic.into(),
-            payload: self.slice(parts.payload),
-            qos: parts.qos(),
+            topic: fields.topic.into(),
+            payload: self.slice(fields.payload),
+            qos: fields.qos(),
             retain: purpose == ForwardReason::Retained,
-            is_queued: purpose == ForwardReason::Published && parts.is_queued == Some(true),
+            is_queued: purpose == ForwardReason::Published && fields.is_queued == Some(true),
             user_properties: Vec::new(),
             response_topic: None,
             correlation_data: None,
-            subscription_ids: parts.subscription_id.into_iter().collect(),
+            subscription_ids: fields.subscription_id.into_iter().collect(),
         };
-        let mut properties = PacketCursor(parts.properties);
+        let mut properties = PacketCursor(fields.properties);
         while let Ok(one) = properties.property() {
             match one.id {
                 property::USER => publish.user_properties.push((one.name.to_owned(), one.text.to_owned())),
@@ -247,8 +247,8 @@ pub(in crate::listener) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
     now.as_millis() + 1_000 * u64::from(seconds.max(1))
 }
 
-fn encoded_bytes_max(parts: &RecordFields<'_>) -> usize {
-    44 + parts.topic.len() + parts.payload.len() + parts.properties.len()
+fn encoded_bytes_max(fields: &RecordFields<'_>) -> usize {
+    44 + fields.topic.len() + fields.payload.len() + fields.properties.len()
 }
 
 /// The type names of the messages in which the listener and its ingresses and egresses exchange records.

@@ -56,12 +56,12 @@ impl Will {
     pub(crate) fn to_stored(&self) -> Option<StoredWill<'_>> {
         let Self { delay_s, expiry_s, keep_alive_s, .. } = *self;
         let stored = StoredWill { record: self.record.bytes(), delay_s, expiry_s, keep_alive_s };
-        self.record.parts().retain.then_some(stored)
+        self.record.fields().retain.then_some(stored)
     }
 
     /// Keeps a retained will from being published when the node stops. It stays stored for the next start.
     pub(crate) fn hold(&mut self) {
-        if self.record.parts().retain {
+        if self.record.fields().retain {
             self.state = WillState::Held;
         }
     }
@@ -84,7 +84,7 @@ impl Will {
     /// Builds the record that publishes the will now. `origin` is the hash of its client's id.
     pub(crate) fn record(&self, now: Instant, origin: u64) -> Record {
         let expires_at_ms = self.expiry_s.map(|seconds| expiry_ms(now, seconds));
-        Record::new(&RecordFields { origin: Some(origin), expires_at_ms, ..self.record.parts() })
+        Record::new(&RecordFields { origin: Some(origin), expires_at_ms, ..self.record.fields() })
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -92,7 +92,7 @@ impl Will {
     }
 
     pub(crate) fn topic(&self) -> TopicHash {
-        TopicHash::new(self.record.parts().topic)
+        TopicHash::new(self.record.fields().topic)
     }
 
     /// Schedules a will that was stored before a restart. Its client gets a minute to reconnect, or longer if
@@ -119,7 +119,7 @@ mod tests {
         let stored = include_bytes!("../../../../tests/golden/0b7a19d-client-with-will");
         let session: StoredSession<'_> = minicbor::decode(stored).unwrap();
         let will = Will::inherit(&session.will.unwrap()).unwrap();
-        let parts = will.record.parts();
-        assert_eq!((parts.topic, parts.payload, parts.retain), ("lamp/state", &b"offline"[..], true));
+        let fields = will.record.fields();
+        assert_eq!((fields.topic, fields.payload, fields.retain), ("lamp/state", &b"offline"[..], true));
     }
 }

@@ -132,19 +132,19 @@ impl SubscribedConnectors {
     pub(crate) fn pass(
         &self,
         record: &Record,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let mut is_taken = false;
-        for to in self.matching(parts) {
+        for to in self.matching(fields) {
             context.worker.post(to, record.clone().into_message(ForwardReason::Published));
             is_taken = true;
         }
         is_taken
     }
 
-    pub(crate) fn is_taken(&self, parts: &RecordFields<'_>) -> bool {
-        self.matching(parts).next().is_some()
+    pub(crate) fn is_taken(&self, fields: &RecordFields<'_>) -> bool {
+        self.matching(fields).next().is_some()
     }
 
     pub(crate) fn has_ingress_for(&self, topic: &str) -> bool {
@@ -178,11 +178,11 @@ impl SubscribedConnectors {
         all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())
     }
 
-    fn matching(&self, parts: &RecordFields<'_>) -> impl Iterator<Item = ConnectorIndex> {
-        let takes = move |it: &Subscription| it.pattern.captures(parts.topic).is_some();
+    fn matching(&self, fields: &RecordFields<'_>) -> impl Iterator<Item = ConnectorIndex> {
+        let takes = move |it: &Subscription| it.pattern.captures(fields.topic).is_some();
         let ingresses =
             self.ingresses.iter().filter(move |(_, config)| config.subscriptions().iter().any(takes));
-        let births = self.births.iter().filter(|(topic, _)| parts.payload == BIRTH && topic == parts.topic);
+        let births = self.births.iter().filter(|(topic, _)| fields.payload == BIRTH && topic == fields.topic);
         ingresses.map(|(index, _)| *index).chain(births.map(|(_, index)| *index))
     }
 }

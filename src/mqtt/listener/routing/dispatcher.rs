@@ -154,14 +154,14 @@ impl Dispatcher {
         sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        let parts = record.parts();
-        if refusal_of(&parts, context).is_some() {
+        let fields = record.fields();
+        if refusal_of(&fields, context).is_some() {
             return false;
         }
-        let is_taken = self.connectors.is_taken(&parts);
-        if keep(record, &parts, context) {
-            let found = Receivers { subscriptions: self.find(&parts), is_taken };
-            self.finish_spread(record, &parts, found, None, sessions, context);
+        let is_taken = self.connectors.is_taken(&fields);
+        if keep(record, &fields, context) {
+            let found = Receivers { subscriptions: self.find(&fields), is_taken };
+            self.finish_spread(record, &fields, found, None, sessions, context);
         }
         is_taken
     }
@@ -182,10 +182,10 @@ impl Dispatcher {
             origin: Some(0),
             ..RecordFields::default()
         });
-        let parts = record.parts();
-        retained::retain_metric(&record, &parts, context);
-        let found = Receivers { subscriptions: self.find(&parts), is_taken: false };
-        self.finish_spread(&record, &parts, found, None, sessions, context);
+        let fields = record.fields();
+        retained::retain_metric(&record, &fields, context);
+        let found = Receivers { subscriptions: self.find(&fields), is_taken: false };
+        self.finish_spread(&record, &fields, found, None, sessions, context);
     }
 
     /// Continues delivering the postponed records, in order, while storage has room.
@@ -231,7 +231,7 @@ impl Dispatcher {
         if self.waiting.is_empty() {
             self.waiting_topics.clear();
         }
-        self.waiting_topics.insert(TopicHash::new(waiting.record.parts().topic), waiting.number, front);
+        self.waiting_topics.insert(TopicHash::new(waiting.record.fields().topic), waiting.number, front);
         self.waiting_bytes += waiting.memory_bytes();
         self.waiting.push_back(waiting);
     }
@@ -243,25 +243,25 @@ impl Dispatcher {
         sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
-        let parts = record.parts();
+        let fields = record.fields();
         let mut is_taken = served.is_some();
         if served.is_none() {
-            if let Some(reason) = refusal_of(&parts, context) {
+            if let Some(reason) = refusal_of(&fields, context) {
                 return FanOutProgress::Done(reason);
             }
-            is_taken = self.connectors.pass(record, &parts, context);
-            if !keep(record, &parts, context) {
+            is_taken = self.connectors.pass(record, &fields, context);
+            if !keep(record, &fields, context) {
                 return FanOutProgress::Done(code::SUCCESS);
             }
         }
-        let found = Receivers { subscriptions: self.find(&parts), is_taken };
-        self.finish_spread(record, &parts, found, served, sessions, context)
+        let found = Receivers { subscriptions: self.find(&fields), is_taken };
+        self.finish_spread(record, &fields, found, served, sessions, context)
     }
 
     /// Returns the subscriptions that match a record, in the order of their sessions.
-    fn find(&mut self, parts: &RecordFields<'_>) -> Vec<(u64, SubscriptionOptions)> {
+    fn find(&mut self, fields: &RecordFields<'_>) -> Vec<(u64, SubscriptionOptions)> {
         let mut found = std::mem::take(&mut self.found);
-        self.tree.find(parts.topic, &mut found);
+        self.tree.find(fields.topic, &mut found);
         found.sort_unstable_by_key(|(session_number, _)| *session_number);
         found
     }
@@ -271,32 +271,32 @@ impl Dispatcher {
     fn finish_spread(
         &mut self,
         record: &Record,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         Receivers { mut subscriptions, is_taken }: Receivers,
         served: Option<u64>,
         sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
-        let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
-        if parts.origin.is_none() && !is_taken {
-            let reception = reception_of(parts, &subscriptions, sessions, context.state);
-            let is_deferred = is_kept && self.missed.defer_count(parts.topic, reception);
+        let is_kept = served.is_none() && self.keep_for_return(record, fields, context);
+        if fields.origin.is_none() && !is_taken {
+            let reception = reception_of(fields, &subscriptions, sessions, context.state);
+            let is_deferred = is_kept && self.missed.defer_count(fields.topic, reception);
             if !is_deferred {
-                reception.count(parts.topic, context);
+                reception.count(fields.topic, context);
             }
         }
         let status = &mut context.state.status;
-        if parts.origin.is_some() && served.is_none() && !parts.topic.starts_with('$') {
+        if fields.origin.is_some() && served.is_none() && !fields.topic.starts_with('$') {
             status.without_ingress += u64::from(!is_taken);
             status.relayed += u64::from(!subscriptions.is_empty());
         }
         let spread = if !subscriptions.is_empty() {
-            self.copy(record, parts, &subscriptions, served, sessions, context)
-        } else if is_taken || parts.retain {
+            self.copy(record, fields, &subscriptions, served, sessions, context)
+        } else if is_taken || fields.retain {
             FanOutProgress::Done(code::SUCCESS)
         } else {
-            if parts.origin.is_some() {
-                context.state.count_unrouted(parts.topic);
+            if fields.origin.is_some() {
+                context.state.count_unrouted(fields.topic);
             }
             FanOutProgress::Done(code::NO_SUBSCRIBERS)
         };
@@ -310,16 +310,16 @@ impl Dispatcher {
     fn keep_for_return(
         &mut self,
         record: &Record,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        if parts.retain {
-            self.missed.on_retained(parts, context);
+        if fields.retain {
+            self.missed.on_retained(fields, context);
         }
-        if !self.missed.takes(parts) {
+        if !self.missed.takes(fields) {
             return false;
         }
-        let given_up = self.missed.push(record, parts, context);
+        let given_up = self.missed.push(record, fields, context);
         if given_up > 0 && self.roster.expected() > 0 {
             let results = wording::count(given_up as u64, "result");
             let text = format!("clients that have not reconnected yet may miss {results}");
@@ -332,14 +332,14 @@ impl Dispatcher {
     fn copy(
         &mut self,
         record: &Record,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         found: &[(u64, SubscriptionOptions)],
         served: Option<u64>,
         sessions: &mut SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> FanOutProgress {
-        let awaited = awaited_by_copies(parts, found, sessions, context);
-        let record = context.state.pool.share(record, parts);
+        let awaited = awaited_by_copies(fields, found, sessions, context);
+        let record = context.state.pool.share(record, fields);
         let mut last = None;
         let mut is_full = false;
         if !context.is_committed(awaited) {
@@ -350,22 +350,22 @@ impl Dispatcher {
             let session_number = filters[0].0;
             let Some(slot) = sessions.touch_slot(session_number) else { continue };
             let session = &mut slot.session;
-            if !context.state.allows(session.identity(), TopicAction::Read, parts.topic) {
+            if !context.state.allows(session.identity(), TopicAction::Read, fields.topic) {
                 continue;
             }
 
             let mut qos = None;
             let mut retain = false;
             let mut identifiers = Vec::new();
-            let is_own = parts.origin == Some(session.origin);
+            let is_own = fields.origin == Some(session.origin);
             for &(_, options) in filters.iter().filter(|(_, options)| !is_own || !options.is_no_local()) {
-                qos = qos.max(Some(parts.qos().min(options.qos())));
-                retain |= parts.retain && options.keeps_retain();
+                qos = qos.max(Some(fields.qos().min(options.qos())));
+                retain |= fields.retain && options.keeps_retain();
                 add_identifier(options, &mut identifiers);
             }
             let Some(qos) = qos else { continue };
 
-            let is_expected = || self.missed.takes(parts) && self.roster.is_owed(session);
+            let is_expected = || self.missed.takes(fields) && self.roster.is_owed(session);
             if session.queue.stores(qos) {
                 // Stop when storage has no room, but always store the first copy: it takes no more room than
                 // postponing the record would.
@@ -379,7 +379,7 @@ impl Dispatcher {
             }
 
             let delivery = Delivery { record: Rc::clone(&record), qos, retain, identifiers };
-            session.deliver(delivery, parts, awaited, context);
+            session.deliver(delivery, fields, awaited, context);
             if slot.has_queue_grown() {
                 sessions.recount(session_number);
             }
@@ -396,16 +396,16 @@ impl Dispatcher {
 
 /// Returns the epoch that must be committed before the record's copies may be sent to subscribers.
 fn awaited_by_copies(
-    parts: &RecordFields<'_>,
+    fields: &RecordFields<'_>,
     found: &[(u64, SubscriptionOptions)],
     sessions: &SessionTable,
     context: &mut ListenerContext<'_>,
 ) -> Epoch {
-    if parts.is_relayed() {
+    if fields.is_relayed() {
         return Epoch::default();
     }
     let is_stored = |(session_number, options): &(u64, SubscriptionOptions)| {
-        sessions.get(*session_number).is_some_and(|it| it.queue.stores(parts.qos().min(options.qos())))
+        sessions.get(*session_number).is_some_and(|it| it.queue.stores(fields.qos().min(options.qos())))
     };
     if found.iter().any(is_stored) {
         context.worker.commit();
@@ -415,18 +415,18 @@ fn awaited_by_copies(
 
 /// If the listener refuses the record's topic, counts the record and returns the reason code for its
 /// publisher.
-fn refusal_of(parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
-    if parts.topic.starts_with(BRIDGE_STATE) {
+fn refusal_of(fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
+    if fields.topic.starts_with(BRIDGE_STATE) {
         context.state.status.discarded += 1;
         return Some(code::NO_SUBSCRIBERS);
     }
     // Refuse control characters, because subscribers disconnect when they receive one.
-    if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
+    if fields.topic.starts_with('$') || check_topic_name(fields.topic).is_err() {
         let why = "begins with `$`, contains a control character or has too many levels";
         context.refuse(
             AlarmKind::TopicRefused,
             1,
-            &format!("dropped a record: the topic {} {why}", quoted_excerpt(parts.topic)),
+            &format!("dropped a record: the topic {} {why}", quoted_excerpt(fields.topic)),
         );
         context.state.status.dropped += 1;
         return Some(code::TOPIC_INVALID);
@@ -436,13 +436,13 @@ fn refusal_of(parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> Op
 
 /// Updates the topic's retained value if the record has the retain flag. Returns false if the record must be
 /// dropped, because its payload was too large to be read.
-fn keep(record: &Record, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
+fn keep(record: &Record, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) -> bool {
     // An oversized record has an empty payload here, so retaining it clears the topic's older value.
-    if parts.retain {
-        retained::retain(record, parts, context);
+    if fields.retain {
+        retained::retain(record, fields, context);
     }
-    if let Some(bytes) = parts.skipped_bytes {
-        let topic = quoted_excerpt(parts.topic);
+    if let Some(bytes) = fields.skipped_bytes {
+        let topic = quoted_excerpt(fields.topic);
         let bytes_max = context.state.config.packet_bytes_max;
         let text =
             format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");

@@ -81,21 +81,21 @@ impl MissedResults {
     }
 
     /// Whether this record would be buffered for reconnecting clients: only an egress's unretained result is.
-    pub(crate) fn takes(&self, parts: &RecordFields<'_>) -> bool {
-        self.is_keeping && parts.origin.is_none() && !parts.retain
+    pub(crate) fn takes(&self, fields: &RecordFields<'_>) -> bool {
+        self.is_keeping && fields.origin.is_none() && !fields.retain
     }
 
     /// Buffers a result for reconnecting clients. Returns how many results were dropped for lack of memory.
     pub(crate) fn push(
         &mut self,
         record: &Record,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> usize {
         // Request a commit, which the result must wait for before it is sent. Otherwise a crash could publish
         // a result from a stored backlog twice.
         context.worker.commit();
-        let record = context.state.pool.share(record, parts);
+        let record = context.state.pool.share(record, fields);
         let bytes_max = (context.state.config.memory_bytes / 16).min(BYTES_MAX);
         let before = self.results.len();
         if record.memory_bytes() > bytes_max / 2 {
@@ -140,9 +140,9 @@ impl MissedResults {
 
     /// Discards the buffered results of a topic that has a new retained value. Otherwise a reconnecting
     /// subscriber would get that value first, and the older results after it.
-    pub(super) fn on_retained(&mut self, parts: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
-        if !self.results.is_empty() && !parts.payload.is_empty() {
-            self.remove_topic(TopicHash::new(parts.topic), context);
+    pub(super) fn on_retained(&mut self, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
+        if !self.results.is_empty() && !fields.payload.is_empty() {
+            self.remove_topic(TopicHash::new(fields.topic), context);
         }
     }
 
@@ -159,18 +159,18 @@ impl MissedResults {
                 continue;
             }
 
-            let parts = kept.record.parts();
+            let fields = kept.record.fields();
             let mut granted = None;
             let mut identifiers = Vec::new();
             let mut is_new = true;
-            for (filter, options) in session.filters.matching(parts.topic) {
+            for (filter, options) in session.filters.matching(fields.topic) {
                 is_new &= matches!(lack, MissedSelection::Filters(added) if added.contains(filter));
                 granted = granted.max(Some(options.qos()));
                 add_identifier(*options, &mut identifiers);
             }
             let Some(granted) = granted else { continue };
 
-            let mut qos = parts.qos().min(granted);
+            let mut qos = fields.qos().min(granted);
             let is_lacking = match lack {
                 MissedSelection::Filters(_) => is_new,
                 // The stored queue may hold a later record of this topic, which the result must not follow. A
@@ -178,7 +178,7 @@ impl MissedResults {
                 MissedSelection::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
                 MissedSelection::Unstored => qos == Qos::AtMostOnce,
             };
-            let is_allowed = context.state.allows(session.identity(), TopicAction::Read, parts.topic);
+            let is_allowed = context.state.allows(session.identity(), TopicAction::Read, fields.topic);
             if !is_lacking || !is_allowed {
                 continue;
             }
@@ -188,11 +188,11 @@ impl MissedResults {
             if session.queue.stores(qos) && !context.worker.has_room() {
                 qos = Qos::AtMostOnce;
             }
-            let is_heard = granted >= parts.qos().min(Qos::AtLeastOnce);
+            let is_heard = granted >= fields.qos().min(Qos::AtLeastOnce);
             kept.reception =
                 kept.reception.max(if is_heard { ResultReception::Heard } else { ResultReception::Unheard });
             let delivery = Delivery { record: Rc::clone(&kept.record), qos, retain: false, identifiers };
-            session.deliver(delivery, &parts, kept.awaited, context);
+            session.deliver(delivery, &fields, kept.awaited, context);
         }
     }
 
@@ -202,7 +202,7 @@ impl MissedResults {
         self.results
             .iter()
             .find(|kept| kept.reception == ResultReception::Lost)
-            .map(|kept| kept.record.parts().topic)
+            .map(|kept| kept.record.fields().topic)
     }
 
     pub(crate) fn has_match(&self, filters: &[SmolStr]) -> bool {
@@ -250,7 +250,7 @@ impl KeptResult {
     /// If the result reached no subscriber, adds it to the counters for `status`. A second call counts
     /// nothing.
     fn count_reception(&mut self, context: &mut ListenerContext<'_>) {
-        self.reception.count(self.record.parts().topic, context);
+        self.reception.count(self.record.fields().topic, context);
         self.reception = ResultReception::Heard;
     }
 }

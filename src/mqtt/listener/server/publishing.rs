@@ -27,7 +27,7 @@ impl Server {
         let record = marked.as_ref().unwrap_or(&publish.record);
         if publish.is_relayed {
             self.note_publisher(session_number, record, context);
-            self.dispatcher.connectors.pass(record, &record.parts(), context);
+            self.dispatcher.connectors.pass(record, &record.fields(), context);
             return;
         }
 
@@ -43,7 +43,7 @@ impl Server {
         } else if !is_allowed {
             code::NOT_AUTHORIZED
         } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
-            context.state.count_unrouted(record.parts().topic);
+            context.state.count_unrouted(record.fields().topic);
             code::TOPIC_INVALID
         } else {
             self.note_publisher(session_number, record, context);
@@ -63,7 +63,7 @@ impl Server {
     fn note_publisher(&mut self, session_number: u64, record: &Record, context: &mut ListenerContext<'_>) {
         if let Some(session) = self.sessions.get_mut(session_number)
             && !session.may_feed_ingress
-            && self.dispatcher.connectors.has_ingress_for(record.parts().topic)
+            && self.dispatcher.connectors.has_ingress_for(record.fields().topic)
         {
             session.may_feed_ingress = true;
             if session.is_persistent {
@@ -166,11 +166,11 @@ impl Server {
     /// Notifies each egress that holds back its results for a topic which now has a subscriber.
     pub(super) fn release_egresses(&mut self, context: &mut ListenerContext<'_>) {
         self.awaited.retain(|record| {
-            let parts = record.parts();
+            let fields = record.fields();
             let mut found = Vec::new();
-            self.dispatcher.tree.find(parts.topic, &mut found);
-            let is_heard = is_heard(parts.qos(), &found);
-            if let Some(of) = parts.origin.and_then(|it| it.try_into().ok())
+            self.dispatcher.tree.find(fields.topic, &mut found);
+            let is_heard = is_heard(fields.qos(), &found);
+            if let Some(of) = fields.origin.and_then(|it| it.try_into().ok())
                 && is_heard
             {
                 context.worker.notify(ConnectorNotice::Intake { of: ConnectorIndex(of), is_closed: false });
@@ -189,16 +189,16 @@ impl Server {
             return;
         }
         let Some(will) = will else { return };
-        let parts = will.parts();
-        let leaves_at_once = parts.is_relayed()
+        let fields = will.fields();
+        let leaves_at_once = fields.is_relayed()
             && self.dispatcher.waiting() == 0
-            && !self.dispatcher.connectors.is_taken(&parts);
+            && !self.dispatcher.connectors.is_taken(&fields);
         let is_late = !leaves_at_once && !context.state.is_damaged && !context.worker.has_room();
         if is_late {
             self.late_will_bytes += WILL_BYTES + will.bytes().len();
         }
         if is_late && self.late_will_bytes > context.state.config.memory_bytes / 4 {
-            let topic = quoted_excerpt(parts.topic);
+            let topic = quoted_excerpt(fields.topic);
             let text = format!("a will on {topic} is dropped: storage is stuck, and wills fill the memory");
             context.event(AlarmKind::ListenerMemory, &text);
             context.state.status.dropped += 1;

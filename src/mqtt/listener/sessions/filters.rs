@@ -279,12 +279,12 @@ impl SessionSubscriptions {
         context: &mut ListenerContext<'_>,
     ) {
         let options = self.all.get(filter).copied().unwrap_or_default();
-        let parts = record.parts();
-        let is_unwanted = options.is_no_local() && parts.origin == Some(subscriber.origin);
-        if is_unwanted || !context.state.allows(subscriber.identity, TopicAction::Read, parts.topic) {
+        let fields = record.fields();
+        let is_unwanted = options.is_no_local() && fields.origin == Some(subscriber.origin);
+        if is_unwanted || !context.state.allows(subscriber.identity, TopicAction::Read, fields.topic) {
             return;
         }
-        let qos = parts.qos().min(options.qos());
+        let qos = fields.qos().min(options.qos());
         // For a persistent session, send the value only after the commit that stores the subscription and its
         // progress through the retained values. The SUBACK waits for the same commit.
         let awaited =

@@ -52,7 +52,7 @@ impl InheritedWills {
         if self.sessions.is_empty() {
             return;
         }
-        let topic = TopicHash::new(record.parts().topic);
+        let topic = TopicHash::new(record.fields().topic);
         for (_, session_number) in self.sessions.extract_if((topic, 0)..=(topic, u64::MAX), |_| true) {
             if let Some(session) = sessions.touch(session_number) {
                 session.discard_held_will(context);

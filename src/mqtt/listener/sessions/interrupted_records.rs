@@ -80,7 +80,7 @@ impl RecordFingerprint {
 
     /// Hashes a record's message id, topic and payload. Returns `None` for a record without a message id.
     pub(crate) fn from_publish(publish: &Publish) -> Option<Self> {
-        let message_id = publish.record.parts().message_id()?;
+        let message_id = publish.record.fields().message_id()?;
         NonZeroU64::new(xxh3_64_with_seed(message_id.as_bytes(), publish.hash)).map(Self)
     }
 

@@ -221,7 +221,7 @@ impl PacketReader {
 
         let payload = if skipped_bytes.is_some() { &[] } else { body.0 };
         let properties = &properties[..];
-        let parts = RecordFields {
+        let fields = RecordFields {
             topic,
             payload,
             qos: qos as u8,
@@ -237,7 +237,7 @@ impl PacketReader {
 
         let topic = TopicHash::new(topic);
         let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };
-        let record = Record::new(&parts);
+        let record = Record::new(&fields);
         Ok(Publish {
             record,
             qos,

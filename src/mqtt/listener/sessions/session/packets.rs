@@ -122,14 +122,14 @@ impl Session {
         if context.state.access.is_none() {
             return true;
         }
-        let parts = record.parts();
+        let fields = record.fields();
         // Skip the access list for topics that begin with `$`: the dispatcher refuses them for all clients
         // anyway.
-        if parts.topic.starts_with('$') {
+        if fields.topic.starts_with('$') {
             return true;
         }
 
-        let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
+        let mut topics = std::iter::once(fields.topic).chain(fields.response_topic());
         let Some(topic) =
             topics.find(|topic| !context.state.allows(self.identity(), TopicAction::Write, topic))
         else {

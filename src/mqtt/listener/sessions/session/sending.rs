@@ -19,7 +19,7 @@ impl Session {
     pub(in crate::listener) fn deliver(
         &mut self,
         mut delivery: Delivery,
-        parts: &RecordFields<'_>,
+        fields: &RecordFields<'_>,
         awaited: Epoch,
         context: &mut ListenerContext<'_>,
     ) {
@@ -31,9 +31,9 @@ impl Session {
 
         // If retained values are still being delivered, send this topic's value before the newer record. That
         // is unnecessary if the record is retained itself, because it has replaced that value.
-        if self.filters.is_reading() && !parts.retain {
+        if self.filters.is_reading() && !fields.retain {
             let (filters, mut subscriber) = self.as_subscriber();
-            if filters.send_ahead(parts.topic, &mut subscriber, context) {
+            if filters.send_ahead(fields.topic, &mut subscriber, context) {
                 let text = format!("{} reads its retained values too slowly, and misses some", self.name());
                 context.event(AlarmKind::ClientQueueFull, &text);
             }
@@ -41,9 +41,9 @@ impl Session {
 
         // A record normally waits for its filter's SUBACK. A QoS 0 record does not while the node is
         // overloaded, because the SUBACK may then take long. MQTT allows this order.
-        let is_urgent = parts.is_relayed() && !context.worker.is_intake_open();
+        let is_urgent = fields.is_relayed() && !context.worker.is_intake_open();
         let awaited =
-            if is_urgent { awaited } else { awaited.max(self.filters.awaited(parts.topic, context)) };
+            if is_urgent { awaited } else { awaited.max(self.filters.awaited(fields.topic, context)) };
         // A QoS 0 record stays in memory even for an offline client. The caller passes one only if that
         // client is expected to reconnect after an outage.
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
