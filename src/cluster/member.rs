@@ -586,10 +586,10 @@ impl Member {
                 self.repair.handle_behind(Some(from));
                 MemberOutput::Replicated(output)
             }
-            ReplicatedOutput::Leads { up_to, handoff } => {
+            ReplicatedOutput::Leads { up_to, leader_context } => {
                 self.clear_suspects_soon(now);
                 let is_takeover = self.followed_at.is_some_and(|at| now < at + TAKEOVER_TIME_MAX);
-                MemberOutput::Leads { up_to, handoff, died_on: self.died_on(), is_takeover }
+                MemberOutput::Leads { up_to, leader_context, died_on: self.died_on(), is_takeover }
             }
             ReplicatedOutput::Deposed => MemberOutput::Restart(RestartReason::Deposed),
             _ => MemberOutput::Replicated(output),

@@ -88,7 +88,7 @@ pub enum ReplicatedOutput {
     /// This board leads. Build the node from exactly the entries through `up_to`, which are committed.
     Leads {
         up_to: u64,
-        handoff: NewLeaderContext,
+        leader_context: NewLeaderContext,
     },
     /// The leadership that began with [`Leads`](Self::Leads) is over. Restart the process so that its
     /// functions and connectors send nothing more.
@@ -556,8 +556,9 @@ impl ReplicatedStore {
             let members = self.raft.members().clone();
             let runtime = self.raft.runtime();
             let is_recovered = self.raft.is_new_branch();
-            let handoff = NewLeaderContext { term: lead.term, members, runtime, is_degraded, is_recovered };
-            self.outputs.push_back(ReplicatedOutput::Leads { up_to: lead.up_to, handoff });
+            let leader_context =
+                NewLeaderContext { term: lead.term, members, runtime, is_degraded, is_recovered };
+            self.outputs.push_back(ReplicatedOutput::Leads { up_to: lead.up_to, leader_context });
         }
     }
 

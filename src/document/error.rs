@@ -29,9 +29,9 @@ pub struct LoadErrors {
 impl LoadErrors {
     /// Creates a single error without a position, for example for an unreadable file.
     pub fn of_file(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
-        let mut report = ErrorCollector::new(Arc::new(SourceFile::new(file, "")));
-        report.add(Span::NOWHERE, message, help);
-        report.into_errors()
+        let mut errors = ErrorCollector::new(Arc::new(SourceFile::new(file, "")));
+        errors.add(Span::NOWHERE, message, help);
+        errors.into_errors()
     }
 
     /// Returns the errors that `other` has too, if there are any.

@@ -28,9 +28,9 @@ pub type MisplacedKeyHint = fn(key: &str) -> Option<&'static str>;
 
 impl<'n> MappingReader<'n> {
     /// The fields of `node`; `what` names the mapping in errors.
-    pub fn new(node: &'n Yaml, what: &'static str, report: &mut ErrorCollector) -> Option<Self> {
+    pub fn new(node: &'n Yaml, what: &'static str, errors: &mut ErrorCollector) -> Option<Self> {
         let Value::Mapping(entries) = &node.value else {
-            return expected(node.place, "a mapping", &node.value, report);
+            return expected(node.place, "a mapping", &node.value, errors);
         };
         Some(Self { entries, place: node.begin(), what, known: Vec::new(), missing: Vec::new() })
     }
@@ -54,9 +54,9 @@ impl<'n> MappingReader<'n> {
         key: &'static str,
         least: T,
         most: T,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<T> {
-        number(self.optional(key)?, least, most, report)
+        number(self.optional(key)?, least, most, errors)
     }
 
     /// Reads an optional duration.
@@ -65,9 +65,9 @@ impl<'n> MappingReader<'n> {
         key: &'static str,
         least: Duration,
         most: Duration,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<Duration> {
-        duration(self.optional(key)?, least, most, report)
+        duration(self.optional(key)?, least, most, errors)
     }
 
     /// Reads an optional word, and returns its meaning.
@@ -75,9 +75,9 @@ impl<'n> MappingReader<'n> {
         &mut self,
         key: &'static str,
         words: &[(&str, T)],
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<T> {
-        word(self.optional(key)?, Some(key), words, report)
+        word(self.optional(key)?, Some(key), words, errors)
     }
 
     /// Returns the value of `key`. If it is missing, [`finish`](Self::finish) reports that with `example`.
@@ -105,33 +105,33 @@ impl<'n> MappingReader<'n> {
     }
 
     /// Reports missing and unknown keys. A misspelt required key is reported only as unknown.
-    pub fn finish(self, report: &mut ErrorCollector) {
-        self.reject_others(|_| None, report);
+    pub fn finish(self, errors: &mut ErrorCollector) {
+        self.reject_others(|_| None, errors);
     }
 
     /// Like [`finish`](Self::finish), but only warns of unknown keys, because StateFun ignores them.
-    pub fn finish_leniently(self, hint: MisplacedKeyHint, report: &mut ErrorCollector) {
+    pub fn finish_leniently(self, hint: MisplacedKeyHint, errors: &mut ErrorCollector) {
         if !self.missing.is_empty() {
             // An unknown key may be the missing key, misspelt. Report it as an error, because warnings are
             // not shown if there are errors.
-            self.reject_others(hint, report);
+            self.reject_others(hint, errors);
             return;
         }
         for MappingEntry { key, key_place, .. } in self.others() {
             let message =
                 format!("unknown key `{key}` in {} is ignored, as in Stateful Functions", self.what);
-            report.warn(*key_place, message, self.help(key, hint));
+            errors.warn(*key_place, message, self.help(key, hint));
         }
     }
 
-    fn reject_others(&self, hint: MisplacedKeyHint, report: &mut ErrorCollector) {
+    fn reject_others(&self, hint: MisplacedKeyHint, errors: &mut ErrorCollector) {
         let mut misspelt = Vec::new();
         for MappingEntry { key, key_place, .. } in self.others() {
             let unused = self.known.iter().copied().filter(|known| self.key_place(known).is_none());
             misspelt.extend(suggest::nearest(key, unused));
-            report.add(*key_place, format!("unknown key `{key}` in {}", self.what), self.help(key, hint));
+            errors.add(*key_place, format!("unknown key `{key}` in {}", self.what), self.help(key, hint));
         }
-        self.report_missing(&misspelt, report);
+        self.report_missing(&misspelt, errors);
     }
 
     /// The entries whose keys have not been requested so far.
@@ -146,64 +146,64 @@ impl<'n> MappingReader<'n> {
         }
     }
 
-    fn report_missing(&self, misspelt: &[&str], report: &mut ErrorCollector) {
+    fn report_missing(&self, misspelt: &[&str], errors: &mut ErrorCollector) {
         for (key, example) in &self.missing {
             if let Some(place) = self.key_place(key) {
-                report.add(place, format!("`{key}` has no value"), format!("for example `{key}: {example}`"));
+                errors.add(place, format!("`{key}` has no value"), format!("for example `{key}: {example}`"));
             } else if !misspelt.contains(key) {
                 let message = format!("{} is missing `{key}`", self.what);
-                report.add(self.place, message, format!("for example `{key}: {example}`"));
+                errors.add(self.place, message, format!("for example `{key}: {example}`"));
             }
         }
     }
 }
 
-pub fn items<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n [Yaml]> {
+pub fn items<'n>(node: &'n Yaml, errors: &mut ErrorCollector) -> Option<&'n [Yaml]> {
     match &node.value {
         Value::Sequence(items) => Some(items),
-        other => expected(node.place, "a list", other, report),
+        other => expected(node.place, "a list", other, errors),
     }
 }
 
 /// Reads a non-empty string.
-pub fn text<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n str> {
+pub fn text<'n>(node: &'n Yaml, errors: &mut ErrorCollector) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.is_empty() => {
-            report.reject(node.place, "this value must not be empty", None)
+            errors.reject(node.place, "this value must not be empty", None)
         }
         Value::Text(text) if text.contains('\0') => {
-            report.reject(node.place, "this value must not contain a NUL character", None)
+            errors.reject(node.place, "this value must not contain a NUL character", None)
         }
         Value::Text(text) => Some(text),
         other => {
             // YAML reads an unquoted `{name}` as a mapping.
             if let [MappingEntry { key, value: Yaml { value: Value::Null, .. }, .. }] = node.entries() {
                 let message = format!("expected a string, found {}", other.describe());
-                return report.reject(node.place, message, quotes(&format!("{{{key}}}")));
+                return errors.reject(node.place, message, quotes(&format!("{{{key}}}")));
             }
-            expected(node.place, "a string", other, report)
+            expected(node.place, "a string", other, errors)
         }
     }
 }
 
 /// A path, relative to the directory of the file that names it.
-pub fn path(node: &Yaml, report: &mut ErrorCollector) -> Option<PathBuf> {
-    text(node, report).map(|text| report.beside(text))
+pub fn path(node: &Yaml, errors: &mut ErrorCollector) -> Option<PathBuf> {
+    text(node, errors).map(|text| errors.beside(text))
 }
 
 /// A name with its namespace: `example/fridge`.
-pub fn type_name(node: &Yaml, report: &mut ErrorCollector) -> Option<TypeName> {
-    let text = text(node, report)?;
+pub fn type_name(node: &Yaml, errors: &mut ErrorCollector) -> Option<TypeName> {
+    let text = text(node, errors)?;
     let help = || "for example `example/fridge`".to_owned();
-    TypeName::parse(text).map_err(|error| report.add(node.place, error.to_string(), help())).ok()
+    TypeName::parse(text).map_err(|error| errors.add(node.place, error.to_string(), help())).ok()
 }
 
-pub fn boolean(node: &Yaml, report: &mut ErrorCollector) -> Option<bool> {
-    one_of(node, &[("true", true), ("false", false)], report)
+pub fn boolean(node: &Yaml, errors: &mut ErrorCollector) -> Option<bool> {
+    one_of(node, &[("true", true), ("false", false)], errors)
 }
 
-pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut ErrorCollector) -> Option<T> {
-    word(node, None, words, report)
+pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], errors: &mut ErrorCollector) -> Option<T> {
+    word(node, None, words, errors)
 }
 
 /// Reads one of `words`. An error in an application's wiring shows no line of YAML, so it names the `key`.
@@ -211,26 +211,26 @@ fn word<T: Copy>(
     node: &Yaml,
     key: Option<&str>,
     words: &[(&str, T)],
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<T> {
     if let Some((_, meaning)) = words.iter().find(|(word, _)| node.text() == Some(*word)) {
         return Some(*meaning);
     }
     let all: Vec<String> = words.iter().map(|(word, _)| format!("`{word}`")).collect();
     let all = match key {
-        Some(key) if report.is_wiring(node.place) => format!("{} for `{key}`", all.join(" or ")),
+        Some(key) if errors.is_wiring(node.place) => format!("{} for `{key}`", all.join(" or ")),
         _ => all.join(" or "),
     };
     let Value::Text(text) = &node.value else {
-        return expected(node.place, &all, &node.value, report);
+        return expected(node.place, &all, &node.value, errors);
     };
     let near = suggest::nearest(text, words.iter().map(|(word, _)| *word));
     let message = format!("expected {all}, found {}", node.value.describe());
-    report.reject(node.place, message, near.map(|near| format!("did you mean `{near}`?")))
+    errors.reject(node.place, message, near.map(|near| format!("did you mean `{near}`?")))
 }
 
 /// A whole number from `least` to `most`.
-pub fn number<T>(node: &Yaml, least: T, most: T, report: &mut ErrorCollector) -> Option<T>
+pub fn number<T>(node: &Yaml, least: T, most: T, errors: &mut ErrorCollector) -> Option<T>
 where
     T: FromStr + PartialOrd + std::fmt::Display,
 {
@@ -242,7 +242,7 @@ where
     {
         return Some(number);
     }
-    expected(node.place, &format!("a whole number from {least} to {most}"), &node.value, report)
+    expected(node.place, &format!("a whole number from {least} to {most}"), &node.value, errors)
 }
 
 /// A duration as StateFun writes it, from `least` to `most`.
@@ -250,29 +250,29 @@ pub fn duration(
     node: &Yaml,
     least: Duration,
     most: Duration,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<Duration> {
-    let text = text(node, report)?;
+    let text = text(node, errors)?;
     let Some(duration) = parse_duration(text) else {
         let message = format!("expected a duration, found {}", node.value.describe());
         let help =
             "a whole number and a unit: `100 ms`, `30 s`, `5 min`, `12 h`, `7 d`; without unit, milliseconds";
-        return report.reject(node.place, message, help.to_owned());
+        return errors.reject(node.place, message, help.to_owned());
     };
     if duration < least || duration > most {
         let message =
             format!("expected a duration from {least:?} to {most:?}, found {}", node.value.describe());
         let lacks_unit = !duration.is_zero() && text.trim().bytes().all(|byte| byte.is_ascii_digit());
         let help = "a number without a unit means milliseconds; add a unit such as `s`, `min` or `h`";
-        return report.reject(node.place, message, lacks_unit.then(|| help.to_owned()));
+        return errors.reject(node.place, message, lacks_unit.then(|| help.to_owned()));
     }
     Some(duration)
 }
 
 /// Reports a value of the wrong kind, unless it has been reported as broken. Returns `None` for that value.
-pub fn expected<T>(place: Span, wanted: &str, found: &Value, report: &mut ErrorCollector) -> Option<T> {
+pub fn expected<T>(place: Span, wanted: &str, found: &Value, errors: &mut ErrorCollector) -> Option<T> {
     if *found != Value::Broken {
-        report.add(place, format!("expected {wanted}, found {}", found.describe()), None);
+        errors.add(place, format!("expected {wanted}, found {}", found.describe()), None);
     }
     None
 }

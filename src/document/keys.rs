@@ -17,26 +17,26 @@ use crate::fields::{self, MappingReader, parse_duration};
 use crate::settings::{FileUse, ReferencedFile};
 use crate::yaml::Yaml;
 
-pub fn format(node: &Yaml, report: &mut ErrorCollector) -> Option<PayloadFormat> {
+pub fn format(node: &Yaml, errors: &mut ErrorCollector) -> Option<PayloadFormat> {
     let words = [
         ("raw", PayloadFormat::Raw),
         ("text", PayloadFormat::Text),
         ("json", PayloadFormat::Json),
         ("number", PayloadFormat::Number),
     ];
-    fields::one_of(node, &words, report)
+    fields::one_of(node, &words, errors)
 }
 
 pub fn value_type(
     fields: &mut MappingReader<'_>,
     format: Option<PayloadFormat>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<SmolStr> {
     let says_nothing = fields.key_place("format").is_none() && fields.key_place("valueType").is_none();
     let node = match format {
         Some(PayloadFormat::Raw) if says_nothing => {
             let help = "add `format: number`, `json` or `text`; for bytes, `valueType: example/reading`";
-            report.add(fields.place(), "a topic is missing `format`", help.to_owned());
+            errors.add(fields.place(), "a topic is missing `format`", help.to_owned());
             fields.optional("valueType")
         }
         Some(PayloadFormat::Raw) => fields.required("valueType", "example/reading"),
@@ -45,7 +45,7 @@ pub fn value_type(
     let Some(node) = node else {
         return (format == Some(PayloadFormat::Json)).then(|| JSON_TYPENAME.into());
     };
-    let text = fields::text(node, report)?;
+    let text = fields::text(node, errors)?;
 
     let allowed: &[&str] = match format? {
         PayloadFormat::Raw => &BUILTINS,
@@ -76,19 +76,19 @@ pub fn value_type(
             "use a custom type name; the value is the unchanged JSON text".into(),
         ),
     };
-    report.reject(node.place, message, help)
+    errors.reject(node.place, message, help)
 }
 
-pub fn targets(node: Option<&Yaml>, report: &mut ErrorCollector) -> Vec<TypeName> {
-    let nodes = node.and_then(|node| fields::items(node, report)).unwrap_or_default();
+pub fn targets(node: Option<&Yaml>, errors: &mut ErrorCollector) -> Vec<TypeName> {
+    let nodes = node.and_then(|node| fields::items(node, errors)).unwrap_or_default();
     let mut targets = Vec::new();
     for node in nodes {
-        let Some(target) = fields::type_name(node, report) else {
+        let Some(target) = fields::type_name(node, errors) else {
             continue;
         };
         if targets.contains(&target) {
             let help = "a record goes to each target once".to_owned();
-            report.add(node.place, format!("the target `{target}` appears twice"), help);
+            errors.add(node.place, format!("the target `{target}` appears twice"), help);
             continue;
         }
         targets.push(target);
@@ -97,20 +97,20 @@ pub fn targets(node: Option<&Yaml>, report: &mut ErrorCollector) -> Vec<TypeName
 }
 
 /// Reads a function name (`namespace/name`), or a wildcard for a whole namespace (`namespace/*`).
-pub fn served(node: &Yaml, report: &mut ErrorCollector) -> Option<ServedTypes> {
-    let text = fields::text(node, report)?;
+pub fn served(node: &Yaml, errors: &mut ErrorCollector) -> Option<ServedTypes> {
+    let text = fields::text(node, errors)?;
     let served = match text.strip_suffix("/*") {
         Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
             if text.len() > FUNCTION_TYPE_BYTES_MAX {
-                return report.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
+                return errors.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
             }
             ServedTypes::Namespace(namespace.to_owned())
         }
-        None if !text.contains('*') => ServedTypes::Function(fields::type_name(node, report)?),
+        None if !text.contains('*') => ServedTypes::Function(fields::type_name(node, errors)?),
         _ => {
             let message = format!("`{text}` is neither a function nor a namespace");
             let help = "`namespace/name` is one function, `namespace/*` all of a namespace; a star stands for a whole name";
-            return report.reject(node.place, message, help.to_owned());
+            return errors.reject(node.place, message, help.to_owned());
         }
     };
     let namespace = match &served {
@@ -118,7 +118,7 @@ pub fn served(node: &Yaml, report: &mut ErrorCollector) -> Option<ServedTypes> {
         ServedTypes::Namespace(namespace) => namespace,
     };
     if namespace == RESERVED_NAMESPACE {
-        return report.reject(
+        return errors.reject(
             node.place,
             format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"),
             None,
@@ -127,41 +127,41 @@ pub fn served(node: &Yaml, report: &mut ErrorCollector) -> Option<ServedTypes> {
     Some(served)
 }
 
-pub fn ip_address(node: &Yaml, report: &mut ErrorCollector) -> Option<IpAddr> {
-    let text = fields::text(node, report)?;
+pub fn ip_address(node: &Yaml, errors: &mut ErrorCollector) -> Option<IpAddr> {
+    let text = fields::text(node, errors)?;
     let help = match text.parse::<SocketAddr>() {
         Ok(both) => format!("the port has its own key: `address: {}` and `port: {}`", both.ip(), both.port()),
         Err(_) => "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned(),
     };
-    text.parse().map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
+    text.parse().map_err(|_| errors.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
 }
 
 /// Reads `user` and `passwordFile`.
 pub fn login(
     fields: &mut MappingReader<'_>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<String> {
-    let user = fields.optional("user").and_then(|node| fields::text(node, report)).map(str::to_owned);
-    file(fields.optional("passwordFile"), FileUse::Password, files, report);
+    let user = fields.optional("user").and_then(|node| fields::text(node, errors)).map(str::to_owned);
+    file(fields.optional("passwordFile"), FileUse::Password, files, errors);
     if let Some(node) = fields.optional("password") {
         let help = "write it into a file that only FogFun can read, and refer to it with `passwordFile: \
              …`"
         .to_owned();
         // Point to the key: a value on its own line would be printed unmasked.
         let place = fields.key_place("password").unwrap_or(node.place);
-        report.add(place, "a password must not be written in module.yaml", help);
+        errors.add(place, "a password must not be written in module.yaml", help);
     }
     user
 }
 
 /// Reads a `rate` such as `20/min`, and returns the minimum interval that it implies; zero without the key.
 /// `counted` names what is limited, for the error message.
-pub fn spacing(fields: &mut MappingReader<'_>, counted: &str, report: &mut ErrorCollector) -> Duration {
+pub fn spacing(fields: &mut MappingReader<'_>, counted: &str, errors: &mut ErrorCollector) -> Duration {
     let Some(node) = fields.optional("rate") else { return Duration::ZERO };
     let wanted = format!("{counted} per time, such as `20/min` or `1/5s`");
     let spacing = node.text().and_then(parse_spacing);
-    spacing.or_else(|| fields::expected(node.place, &wanted, &node.value, report)).unwrap_or_default()
+    spacing.or_else(|| fields::expected(node.place, &wanted, &node.value, errors)).unwrap_or_default()
 }
 
 fn parse_spacing(text: &str) -> Option<Duration> {
@@ -178,21 +178,21 @@ pub fn tls_files(
     fields: &mut MappingReader<'_>,
     plain_scheme: Option<&str>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> TlsFiles {
     let ca_node = fields.optional("caFile");
     let certificate_node = fields.optional("clientCertificateFile");
     let key_node = fields.optional("clientKeyFile");
-    let ca = file(ca_node, FileUse::Ca, files, report);
-    let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
-    let key = file(key_node, FileUse::ClientKey, files, report);
+    let ca = file(ca_node, FileUse::Ca, files, errors);
+    let certificate = file(certificate_node, FileUse::ClientCertificate, files, errors);
+    let key = file(key_node, FileUse::ClientKey, files, errors);
     if let (Some(scheme), Some(node)) = (plain_scheme, ca_node.or(certificate_node).or(key_node)) {
         let help = format!("did you mean `{scheme}s://`?");
-        report.add(node.place, format!("this file is for TLS, but `{scheme}://` does not use TLS"), help);
+        errors.add(node.place, format!("this file is for TLS, but `{scheme}://` does not use TLS"), help);
     }
     match (certificate_node, key_node) {
-        (Some(node), None) => report.add(node.place, "a client certificate requires `clientKeyFile`", None),
-        (None, Some(node)) => report.add(node.place, "a client key requires `clientCertificateFile`", None),
+        (Some(node), None) => errors.add(node.place, "a client certificate requires `clientKeyFile`", None),
+        (None, Some(node)) => errors.add(node.place, "a client key requires `clientCertificateFile`", None),
         _ => {}
     }
     TlsFiles { ca, client: certificate.zip(key), key_password: None }
@@ -202,10 +202,10 @@ pub fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
-    let path = fields::path(node, report)?;
+    let path = fields::path(node, errors)?;
     files.push(ReferencedFile { used_as, path: path.clone(), place: node.place });
     Some(path)
 }

@@ -28,10 +28,10 @@ impl ConnectorProtocol for MissingFeature {
         &self,
         kind: &str,
         spec: &Yaml,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         let message = format!("the kind `{kind}` is not available");
-        report.reject(spec.begin(), message, lacks_feature(self.feature))
+        errors.reject(spec.begin(), message, lacks_feature(self.feature))
     }
 
     fn owns(&self, key: &Key<'_>) -> bool {
@@ -74,10 +74,10 @@ mod tests {
     #[test]
     fn a_document_is_refused_with_the_name_of_the_feature() {
         let text = "id: a/b";
-        let mut report = ErrorCollector::new(Arc::new(SourceFile::new("m", text)));
-        let documents = crate::yaml::read(text, None, &mut report);
-        assert!(KAFKA.read("a/ingress", &documents[0], &mut report).is_none());
-        let error = report.finish(()).unwrap_err().to_string();
+        let mut errors = ErrorCollector::new(Arc::new(SourceFile::new("m", text)));
+        let documents = crate::yaml::read(text, None, &mut errors);
+        assert!(KAFKA.read("a/ingress", &documents[0], &mut errors).is_none());
+        let error = errors.finish(()).unwrap_err().to_string();
         assert!(error.contains("`a/ingress`") && error.contains("the feature `kafka`"), "{error}");
     }
 

@@ -21,14 +21,14 @@ pub trait ConnectorProtocol {
         &self,
         kind: &str,
         spec: &Yaml,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>>;
 
     /// Changes the documents before any of them is read.
-    fn adjust(&self, documents: &mut [Yaml], report: &mut ErrorCollector) {}
+    fn adjust(&self, documents: &mut [Yaml], errors: &mut ErrorCollector) {}
 
     /// Checks the protocol's documents against all ingresses and egresses.
-    fn check(&self, module: &[DeclaredSettings<dyn ConnectorConfig>], report: &mut ErrorCollector) {}
+    fn check(&self, module: &[DeclaredSettings<dyn ConnectorConfig>], errors: &mut ErrorCollector) {}
 
     /// Returns the reasons why `module` must not start with the stored Kafka `offsets`, each given as the id
     /// under which it is stored and the hash of its topic's name.

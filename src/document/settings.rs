@@ -50,15 +50,15 @@ impl DeclaredSettings<dyn ConnectorConfig> {
 
     /// Checks the secrets and the files for TLS. Their content is not kept, because each connection reads
     /// them again.
-    pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut ErrorCollector) {
+    pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, errors: &mut ErrorCollector) {
         for file in &self.files {
-            let Some(bytes) = file.read(read, report) else { continue };
+            let Some(bytes) = file.read(read, errors) else { continue };
             if file.used_as != FileUse::Password {
-                file.check_pem(&bytes, report);
-            } else if let Some(secret) = file.secret(bytes, report)
+                file.check_pem(&bytes, errors);
+            } else if let Some(secret) = file.secret(bytes, errors)
                 && let Err(what) = self.check_secret(&secret)
             {
-                report.add(file.place, format!("`{}` {what}", file.path.display()), None);
+                errors.add(file.place, format!("`{}` {what}", file.path.display()), None);
             }
         }
     }
@@ -141,35 +141,35 @@ impl ReferencedFile {
     pub fn read(
         &self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<Vec<u8>> {
         let add_error = |error: io::Error| {
             let path = self.path.display();
             let can_be_created =
                 self.used_as == FileUse::Users && error.kind() != io::ErrorKind::PermissionDenied;
             let help = can_be_created.then(|| format!("`fogfun passwd --file {path} NAME` creates it"));
-            report.add(self.place, format!("cannot read `{path}`: {error}"), help)
+            errors.add(self.place, format!("cannot read `{path}`: {error}"), help)
         };
         read(&self.path).map_err(add_error).ok()
     }
 
-    pub fn secret(&self, bytes: Vec<u8>, report: &mut ErrorCollector) -> Option<String> {
+    pub fn secret(&self, bytes: Vec<u8>, errors: &mut ErrorCollector) -> Option<String> {
         let path = self.path.display();
         let is_text = decode_unicode(&bytes).is_some();
         let Some(Secret(secret)) = Secret::from_file_content(bytes) else {
             let what = if is_text { "empty" } else { "not UTF-8" };
-            return report.reject(self.place, format!("`{path}` is {what}"), None);
+            return errors.reject(self.place, format!("`{path}` is {what}"), None);
         };
         if secret.trim() != secret {
             let message = format!("`{path}` begins or ends with a space or an empty line");
-            report.warn(self.place, message, "remove that, unless it is part of the password".to_owned());
+            errors.warn(self.place, message, "remove that, unless it is part of the password".to_owned());
         }
         Some(secret)
     }
 
-    pub fn check_pem(&self, bytes: &[u8], report: &mut ErrorCollector) {
+    pub fn check_pem(&self, bytes: &[u8], errors: &mut ErrorCollector) {
         if !bytes.windows(PEM_BEGIN.len()).any(|window| window == PEM_BEGIN) {
-            report.add(self.place, format!("`{}` is not a PEM file", self.path.display()), None);
+            errors.add(self.place, format!("`{}` is not a PEM file", self.path.display()), None);
         }
     }
 }

@@ -118,16 +118,16 @@ impl Value {
 pub fn read(
     text: &str,
     environment: Option<&dyn Fn(&str) -> Option<String>>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Vec<Yaml> {
     if text.len() > MODULE_BYTES_MAX {
         let message = format!("the file has {} bytes; the limit is {MODULE_BYTES_MAX}", text.len());
-        report.add(Span::NOWHERE, message, None);
+        errors.add(Span::NOWHERE, message, None);
         return Vec::new();
     }
     let mut builder = TreeBuilder {
         environment,
-        report,
+        errors,
         documents: Vec::new(),
         open: Vec::new(),
         anchors: BTreeMap::new(),
@@ -143,7 +143,7 @@ pub fn read(
                 }
             }
             Err(error) => {
-                syntax_error(text, &error, builder.report);
+                syntax_error(text, &error, builder.errors);
                 return Vec::new();
             }
         }
@@ -156,7 +156,7 @@ struct ParseAborted;
 
 struct TreeBuilder<'a> {
     environment: Option<&'a dyn Fn(&str) -> Option<String>>,
-    report: &'a mut ErrorCollector,
+    errors: &'a mut ErrorCollector,
     documents: Vec<Yaml>,
     open: Vec<OpenCollection>,
     /// Anchored values and how large they are.
@@ -223,7 +223,7 @@ impl TreeBuilder<'_> {
             Event::SequenceEnd | Event::MappingEnd => self.end()?,
             Event::Alias(anchor) => {
                 let Some(anchored) = self.anchors.get(&anchor).cloned() else {
-                    self.report.add(place, "this alias refers to a value that contains it", None);
+                    self.errors.add(place, "this alias refers to a value that contains it", None);
                     return Err(ParseAborted);
                 };
                 let (node, size) = &*anchored;
@@ -255,13 +255,13 @@ impl TreeBuilder<'_> {
             return Ok(());
         };
         let message = format!("the file has more than {too_much}, with its aliases expanded");
-        self.report.add(place, message, None);
+        self.errors.add(place, message, None);
         Err(ParseAborted)
     }
 
     fn begin(&mut self, collection: CollectionKind, anchor: usize, place: Span) -> Result<(), ParseAborted> {
         if self.open.len() >= MODULE_DEPTH_MAX {
-            too_deep(place, self.report);
+            too_deep(place, self.errors);
             return Err(ParseAborted);
         }
         let read_before = self.read;
@@ -297,7 +297,7 @@ impl TreeBuilder<'_> {
             None => self.documents.push(node),
             Some(CollectionKind::Sequence(items)) => items.push(node),
             Some(CollectionKind::Mapping { entries, merges, key }) => match key.take() {
-                None => *key = Some(key_of(node, self.report)),
+                None => *key = Some(key_of(node, self.errors)),
                 Some((None, _)) => {}
                 Some((Some(name), _)) if name == MERGE_KEY => merges.push(node),
                 Some((Some(name), key_place)) => {
@@ -307,7 +307,7 @@ impl TreeBuilder<'_> {
                         if is_in_document {
                             help.push_str("; a line with only `---` must separate two documents");
                         }
-                        self.report.add(key_place, message, help);
+                        self.errors.add(key_place, message, help);
                         return Ok(());
                     }
                     entries.push(MappingEntry { key: name, key_place, value: node });
@@ -335,7 +335,7 @@ impl TreeBuilder<'_> {
                     Value::Broken => {}
                     other => {
                         let message = format!("`<<` merges mappings, not {}", other.describe());
-                        self.report.add(source.place, message, None);
+                        self.errors.add(source.place, message, None);
                     }
                 }
             }
@@ -357,7 +357,7 @@ impl TreeBuilder<'_> {
         let pasted =
             if quoted { lookalikes::explain_value(text) } else { lookalikes::explain_plain_value(text) };
         if let Some((message, help)) = pasted {
-            self.report.warn(place, message, help);
+            self.errors.warn(place, message, help);
         }
         let environment = match self.environment {
             Some(environment) if !is_key => environment,
@@ -366,7 +366,7 @@ impl TreeBuilder<'_> {
         match substitute(text, environment) {
             Ok(text) => Value::Text(text),
             Err((message, help)) => {
-                self.report.add(place, message, help);
+                self.errors.add(place, message, help);
                 Value::Broken
             }
         }
@@ -377,34 +377,34 @@ impl TreeBuilder<'_> {
         let Some(tag) = tag else { return false };
         if !tag.is_yaml_core_schema() {
             let message = format!("the tag `{tag}` is not supported");
-            self.report.add(place, message, "leave it out".to_owned());
+            self.errors.add(place, message, "leave it out".to_owned());
         }
         tag.is_yaml_core_schema() && tag.suffix == "str"
     }
 }
 
-fn key_of(node: Yaml, report: &mut ErrorCollector) -> (Option<String>, Span) {
+fn key_of(node: Yaml, errors: &mut ErrorCollector) -> (Option<String>, Span) {
     let place = node.place;
     match node.value {
         Value::Text(text) => (Some(text), place),
         other => {
-            report.add(place, format!("a key must be a string, not {}", other.describe()), None);
+            errors.add(place, format!("a key must be a string, not {}", other.describe()), None);
             (None, place)
         }
     }
 }
 
-fn too_deep(place: Span, report: &mut ErrorCollector) {
-    report.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
+fn too_deep(place: Span, errors: &mut ErrorCollector) {
+    errors.add(place, format!("nested more than {MODULE_DEPTH_MAX} levels deep"), None);
 }
 
-fn syntax_error(text: &str, error: &ScanError, report: &mut ErrorCollector) {
+fn syntax_error(text: &str, error: &ScanError, errors: &mut ErrorCollector) {
     let marker = error.marker();
     let place = Span { line: marker.line(), column: marker.col() + 1, length: 1 };
     // Report the YAML scanner's own nesting limit as our depth error. The scanner reads brackets ahead of the
     // parser's events, so it can reach its higher limit first.
     if error.info().contains("recursion limit") {
-        return too_deep(place, report);
+        return too_deep(place, errors);
     }
     let indented_by_tab = |line: &str| line.trim_start_matches(' ').starts_with('\t');
     let tab = text
@@ -420,12 +420,12 @@ fn syntax_error(text: &str, error: &ScanError, report: &mut ErrorCollector) {
                 column: line.chars().take_while(|character| *character == ' ').count() + 1,
                 length: 1,
             };
-            report.add(place, "a tab indents this line", "YAML indents with spaces only".to_owned());
+            errors.add(place, "a tab indents this line", "YAML indents with spaces only".to_owned());
         }
         None => {
             let lines = text.lines().take(place.line).skip(place.line.saturating_sub(2));
             let help = lines.filter_map(needs_quotes).last();
-            report.add(place, format!("this is not YAML: {}", error.info()), help);
+            errors.add(place, format!("this is not YAML: {}", error.info()), help);
         }
     }
 }

@@ -27,9 +27,9 @@ impl ConnectorProtocol for FlinkProtocol {
         &self,
         _: &str,
         spec: &Yaml,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
-        read(spec, report).map(DeclaredSettings::erase)
+        read(spec, errors).map(DeclaredSettings::erase)
     }
 
     fn owns(&self, key: &Key<'_>) -> bool {
@@ -41,28 +41,28 @@ impl ConnectorProtocol for FlinkProtocol {
     }
 }
 
-fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<FlinkConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.flink.v1/cluster`", report)?;
-    let mut properties = UnreadProperties::read(fields.optional("properties"), report);
-    let name = fields.required("name", "home").and_then(|node| name(node, report));
+fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredSettings<FlinkConfig>> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.flink.v1/cluster`", errors)?;
+    let mut properties = UnreadProperties::read(fields.optional("properties"), errors);
+    let name = fields.required("name", "home").and_then(|node| name(node, errors));
     let functions = fields.required("functions", "http://functions:8000").and_then(|node| {
-        let text = fields::text(node, report)?;
-        Url::parse(text).map_err(|error| report.add(node.place, error.to_string(), None)).ok()?;
+        let text = fields::text(node, errors)?;
+        Url::parse(text).map_err(|error| errors.add(node.place, error.to_string(), None)).ok()?;
         Some(text.to_owned())
     });
     let mut files = Vec::new();
-    let cluster = cluster::read(&mut fields, &mut properties, &mut files, report);
-    fields.finish(report);
-    properties.finish(report);
+    let cluster = cluster::read(&mut fields, &mut properties, &mut files, errors);
+    fields.finish(errors);
+    properties.finish(errors);
     let config =
         FlinkConfig { name: name?, cluster, functions: functions?, outline: ApplicationSummary::default() };
     Some(DeclaredSettings::new(config, spec, files))
 }
 
-fn name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let name = fields::text(node, report)?;
+fn name(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let name = fields::text(node, errors)?;
     if !is_name(name) {
-        return report.reject(node.place, "use at most 64 lower-case letters, digits and `-`", None);
+        return errors.reject(node.place, "use at most 64 lower-case letters, digits and `-`", None);
     }
     Some(name.to_owned())
 }

@@ -25,13 +25,13 @@ impl ConnectorProtocol for HttpProtocol {
         &self,
         kind: &str,
         spec: &Yaml,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         match kind {
-            INGRESS => ports::read_ingress(spec, report).map(DeclaredSettings::erase),
-            EGRESS => egress::read(spec, report).map(DeclaredSettings::erase),
-            PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, report).map(DeclaredSettings::erase),
-            _ => ports::read_playground_egress(spec, report).map(DeclaredSettings::erase),
+            INGRESS => ports::read_ingress(spec, errors).map(DeclaredSettings::erase),
+            EGRESS => egress::read(spec, errors).map(DeclaredSettings::erase),
+            PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, errors).map(DeclaredSettings::erase),
+            _ => ports::read_playground_egress(spec, errors).map(DeclaredSettings::erase),
         }
     }
 }

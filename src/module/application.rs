@@ -177,26 +177,26 @@ impl Application {
 
     /// Checks the module against the specification. The error lists every mismatch.
     pub fn link(module: Module, specification: Specification) -> Result<Self, LoadErrors> {
-        let mut report = ErrorCollector::new(Arc::clone(&specification.source));
+        let mut errors = ErrorCollector::new(Arc::clone(&specification.source));
         let mut application = Self { specification, ..Self::default() };
         if let Some(objects) = module.objects {
-            objects.mistakes.into_iter().for_each(|mistake| report.add(Span::NOWHERE, mistake, None));
+            objects.mistakes.into_iter().for_each(|mistake| errors.add(Span::NOWHERE, mistake, None));
             application.object_types = objects.function_types;
         }
-        application.bind_functions(module.functions, &mut report);
-        application.bind_namespaces(module.namespaces, &mut report);
-        application.bind_endpoints(&mut report);
-        application.bind_routers(module.routers, &mut report);
-        application.bind_operations(module.operations, &mut report);
-        application.check_ingresses(&mut report);
-        application.check_targets(&mut report);
-        application.check_renames(&mut report);
-        application.check_handlers(&module.handlers, &mut report);
-        application.specification.warnings.extend(report.take_warnings());
+        application.bind_functions(module.functions, &mut errors);
+        application.bind_namespaces(module.namespaces, &mut errors);
+        application.bind_endpoints(&mut errors);
+        application.bind_routers(module.routers, &mut errors);
+        application.bind_operations(module.operations, &mut errors);
+        application.check_ingresses(&mut errors);
+        application.check_targets(&mut errors);
+        application.check_renames(&mut errors);
+        application.check_handlers(&module.handlers, &mut errors);
+        application.specification.warnings.extend(errors.take_warnings());
         application.index_egresses();
         #[cfg(feature = "flink")]
         application.outline_for_gateway();
-        report.finish(application)
+        errors.finish(application)
     }
 
     /// Returns the individually bound function types, embedded or remote, sorted by name.
@@ -221,36 +221,36 @@ impl Application {
         self.functions.get(function_type).or_else(|| self.namespaces.get(function_type.namespace()))
     }
 
-    fn bind_functions(&mut self, functions: Vec<(SmolStr, FunctionProvider)>, report: &mut ErrorCollector) {
+    fn bind_functions(&mut self, functions: Vec<(SmolStr, FunctionProvider)>, errors: &mut ErrorCollector) {
         for (text, provider) in functions {
             let text = text.as_str();
-            let Some(name) = bound_name("a function", text, report) else {
+            let Some(name) = bound_name("a function", text, errors) else {
                 continue;
             };
             if name.namespace() == RESERVED_NAMESPACE {
-                reserved(text, report);
+                reserved(text, errors);
             } else if self.functions.insert(name, FunctionImplementation::Embedded(provider)).is_some() {
                 let message = format!("the application binds the function `{text}` twice");
-                report.add(Span::NOWHERE, message, None);
+                errors.add(Span::NOWHERE, message, None);
             }
         }
     }
 
-    fn bind_namespaces(&mut self, namespaces: Vec<(SmolStr, FunctionProvider)>, report: &mut ErrorCollector) {
+    fn bind_namespaces(&mut self, namespaces: Vec<(SmolStr, FunctionProvider)>, errors: &mut ErrorCollector) {
         for (namespace, provider) in namespaces {
             let namespace = namespace.as_str();
             if namespace == RESERVED_NAMESPACE {
-                reserved(namespace, report);
+                reserved(namespace, errors);
             } else if namespace.is_empty() || namespace.contains('/') {
                 let message = format!("the application binds the invalid namespace `{namespace}`");
-                report.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
+                errors.add(Span::NOWHERE, message, "a namespace is the part before the slash".to_owned());
             } else if self
                 .namespaces
                 .insert(namespace.to_owned(), FunctionImplementation::Embedded(provider))
                 .is_some()
             {
                 let message = format!("the application binds the namespace `{namespace}` twice");
-                report.add(Span::NOWHERE, message, None);
+                errors.add(Span::NOWHERE, message, None);
             }
         }
     }
@@ -258,22 +258,22 @@ impl Application {
     fn bind_operations(
         &mut self,
         operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) {
         for (text, operation) in operations {
             let text = text.as_str();
-            let Some(name) = bound_name("an operation", text, report) else {
+            let Some(name) = bound_name("an operation", text, errors) else {
                 continue;
             };
             if self.operations.insert(name, operation).is_some() {
                 let message = format!("the application binds the operation `{text}` twice");
-                report.add(Span::NOWHERE, message, None);
+                errors.add(Span::NOWHERE, message, None);
             }
         }
     }
 
     /// Binds the endpoints. Parsing has already reported two endpoints for the same function.
-    fn bind_endpoints(&mut self, report: &mut ErrorCollector) {
+    fn bind_endpoints(&mut self, errors: &mut ErrorCollector) {
         for (index, endpoint) in self.specification.endpoints.iter().enumerate() {
             let bound = FunctionImplementation::Remote(EndpointIndex(index));
             let (what, name, earlier) = match &endpoint.functions {
@@ -287,15 +287,15 @@ impl Application {
             if let Some(FunctionImplementation::Embedded(_)) = earlier {
                 let message =
                     format!("the {what} `{name}` has an endpoint, and the application binds it as well");
-                report.add(endpoint.place(&["functions"]), message, "leave one of them out".to_owned());
+                errors.add(endpoint.place(&["functions"]), message, "leave one of them out".to_owned());
             }
         }
     }
 
-    fn bind_routers(&mut self, routers: Vec<(SmolStr, RouterProvider)>, report: &mut ErrorCollector) {
+    fn bind_routers(&mut self, routers: Vec<(SmolStr, RouterProvider)>, errors: &mut ErrorCollector) {
         for (text, provider) in routers {
             let text = text.as_str();
-            let Some(name) = bound_name("a router of", text, report) else {
+            let Some(name) = bound_name("a router of", text, errors) else {
                 continue;
             };
             let ingresses = self.connectors_of(Direction::In);
@@ -303,19 +303,19 @@ impl Application {
             if !ingresses.contains(&text) {
                 let message = format!("the application binds a router of `{text}`, which is not an ingress");
                 let help = help_or(text, &ingresses, "add a document of kind `fogfun.mqtt.v1/ingress`");
-                report.add(Span::NOWHERE, message, help);
+                errors.add(Span::NOWHERE, message, help);
                 continue;
             }
             self.routers.entry(name).or_default().push(provider);
         }
     }
 
-    fn check_ingresses(&self, report: &mut ErrorCollector) {
+    fn check_ingresses(&self, errors: &mut ErrorCollector) {
         if self.connectors_of(Direction::In).is_empty() && self.listener.is_none() {
             let help = "add a document of kind `fogfun.mqtt.v1/ingress`, `fogfun.http.v1/ingress` or \
                         `io.statefun.kafka.v1/ingress`"
                 .to_owned();
-            report.add(Span::NOWHERE, "the module has no ingress, so it cannot receive records", help);
+            errors.add(Span::NOWHERE, "the module has no ingress, so it cannot receive records", help);
         }
 
         for session in self.mqtt() {
@@ -327,7 +327,7 @@ impl Application {
                         "records of `{}` go nowhere: it has no `targets`, and the application binds no router of `{}`",
                         subscription.pattern.text, session.name
                     );
-                    report.add(topic.find("topic").unwrap_or(topic).place, message, None);
+                    errors.add(topic.find("topic").unwrap_or(topic).place, message, None);
                 }
             }
         }
@@ -340,7 +340,7 @@ impl Application {
                     "records of this topic go nowhere: it has no `targets`, and the application binds no router of `{}`",
                     ingress.name()
                 );
-                report.add(topic.begin(), message, "list `targets` in the topic's entry".to_owned());
+                errors.add(topic.begin(), message, "list `targets` in the topic's entry".to_owned());
             }
         }
 
@@ -351,40 +351,40 @@ impl Application {
                 {
                     let message =
                         format!("records of `{}` go nowhere: the module has no functions", http.name);
-                    report.add(http.place(&["port"]), message, None);
+                    errors.add(http.place(&["port"]), message, None);
                 }
             }
         }
     }
 
-    fn check_targets(&self, report: &mut ErrorCollector) {
+    fn check_targets(&self, errors: &mut ErrorCollector) {
         for (target, place) in self.targets() {
             match target {
-                ServedTypes::Function(target) => self.check_target(&target, place, report),
+                ServedTypes::Function(target) => self.check_target(&target, place, errors),
                 ServedTypes::Namespace(namespace) => {
                     let of_functions = self.functions.keys().map(TypeName::namespace);
                     let bound: Vec<&str> =
                         self.namespaces.keys().map(String::as_str).chain(of_functions).collect();
                     if !bound.contains(&namespace.as_str()) {
                         let message = format!("unknown namespace `{namespace}`");
-                        report.add(place, message, help_or(&namespace, &bound, NO_FUNCTIONS));
+                        errors.add(place, message, help_or(&namespace, &bound, NO_FUNCTIONS));
                     }
                 }
             }
         }
     }
 
-    fn check_renames(&self, report: &mut ErrorCollector) {
+    fn check_renames(&self, errors: &mut ErrorCollector) {
         for rename in &self.renames {
             let (function_type, _) = rename.present();
             if let Ok(function_type) = TypeName::parse(function_type) {
-                self.check_target(&function_type, rename.place(&["function"]), report);
+                self.check_target(&function_type, rename.place(&["function"]), errors);
             }
         }
     }
 
     /// Checks that the target is bound, and that a remote target's name yields a valid URL.
-    fn check_target(&self, target: &TypeName, place: Span, report: &mut ErrorCollector) {
+    fn check_target(&self, target: &TypeName, place: Span, errors: &mut ErrorCollector) {
         match self.binding(target) {
             None => {
                 let message = format!("unknown function `{target}`");
@@ -394,13 +394,13 @@ impl Application {
                 } else {
                     NO_FUNCTIONS.to_owned()
                 };
-                report.add(place, message, help);
+                errors.add(place, message, help);
             }
             Some(FunctionBinding::Remote(EndpointIndex(index))) => {
                 let url = self.endpoints.get(index).and_then(|endpoint| endpoint.url.url(target));
                 if url.is_none() {
                     let message = format!("the name of `{target}` is not valid in its endpoint's URL");
-                    report.add(place, message, None);
+                    errors.add(place, message, None);
                 }
             }
             Some(FunctionBinding::Embedded) => {}
@@ -483,17 +483,17 @@ fn nearest<'a>(name: &TypeName, known: impl Iterator<Item = &'a TypeName>) -> Op
     TypeName::parse(suggest::nearest(name.as_str(), known.map(TypeName::as_str))?).ok()
 }
 
-fn bound_name(what: &str, text: &str, report: &mut ErrorCollector) -> Option<TypeName> {
+fn bound_name(what: &str, text: &str, errors: &mut ErrorCollector) -> Option<TypeName> {
     TypeName::parse(text)
-        .map_err(|error| report.add(Span::NOWHERE, format!("the application binds {what} {error}"), None))
+        .map_err(|error| errors.add(Span::NOWHERE, format!("the application binds {what} {error}"), None))
         .ok()
 }
 
-fn reserved(text: &str, report: &mut ErrorCollector) {
+fn reserved(text: &str, errors: &mut ErrorCollector) {
     let message = format!(
         "the application binds `{text}`: the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"
     );
-    report.add(Span::NOWHERE, message, None);
+    errors.add(Span::NOWHERE, message, None);
 }
 
 const NO_FUNCTIONS: &str = "no functions are bound: add a document of kind `io.statefun.endpoints.v2/http`, or \

@@ -143,22 +143,22 @@ impl BoardProfile {
     /// Parses a board file. Omitted keys have their defaults.
     pub fn parse(file: &str, text: &str) -> Result<Self, LoadErrors> {
         let source = Arc::new(SourceFile::new(file, text));
-        let mut report = ErrorCollector::new(Arc::clone(&source));
+        let mut errors = ErrorCollector::new(Arc::clone(&source));
         if text.len() > BOARD_BYTES_MAX {
             let message = format!("the file has {} bytes; the limit is {BOARD_BYTES_MAX}", text.len());
-            report.add(Span::NOWHERE, message, None);
-            return report.finish(Self::default());
+            errors.add(Span::NOWHERE, message, None);
+            return errors.finish(Self::default());
         }
 
-        let (table, errors) = DeTable::parse_recoverable(text);
-        for error in &errors {
+        let (table, syntax_errors) = DeTable::parse_recoverable(text);
+        for error in &syntax_errors {
             let place = error.span().map_or(Span::NOWHERE, |span| source.place(span));
-            report.add(place, format!("this is not TOML: {}", error.message()), None);
+            errors.add(place, format!("this is not TOML: {}", error.message()), None);
         }
 
         let mut board = Self::default();
         let mut places = Vec::new();
-        if errors.is_empty() {
+        if syntax_errors.is_empty() {
             for (key, value) in table.get_ref() {
                 let key_place = source.place(key.span());
                 if *key.get_ref() == ABOUT {
@@ -167,7 +167,7 @@ impl BoardProfile {
                 let name: &str = key.get_ref();
                 let Some(field) = FIELDS.iter().find(|field| field.name == name) else {
                     let help = suggest::help(name, FIELDS.iter().map(|field| field.name));
-                    report.add(key_place, format!("unknown key `{name}` in a board file"), help);
+                    errors.add(key_place, format!("unknown key `{name}` in a board file"), help);
                     continue;
                 };
 
@@ -179,14 +179,14 @@ impl BoardProfile {
                     None => {
                         let message =
                             format!("`{name}` must be a whole number from {} to {}", field.least, field.most);
-                        report.add(source.place(value.span()), message, None);
+                        errors.add(source.place(value.span()), message, None);
                     }
                 }
             }
         }
 
-        board.check(&places, &mut report);
-        report.finish(board)
+        board.check(&places, &mut errors);
+        errors.finish(board)
     }
 
     /// Overrides the number of workers, and checks the limits again.
@@ -196,9 +196,9 @@ impl BoardProfile {
             return Err(LoadErrors::of_file("--workers", message, None));
         }
         let board = Self { workers, ..self };
-        let mut report = ErrorCollector::new(Arc::new(SourceFile::new("--workers", "")));
-        board.check(&[], &mut report);
-        report.finish(board)
+        let mut errors = ErrorCollector::new(Arc::new(SourceFile::new("--workers", "")));
+        board.check(&[], &mut errors);
+        errors.finish(board)
     }
 
     pub fn epoch_age(&self) -> Duration {
@@ -291,7 +291,7 @@ impl BoardProfile {
     }
 
     /// Checks the relations between limits. An error points to the last involved key in the file.
-    fn check(&self, places: &[(&str, Span)], report: &mut ErrorCollector) {
+    fn check(&self, places: &[(&str, Span)], errors: &mut ErrorCollector) {
         let relations: [(bool, &[&str], &str, &str); 4] = [
             (
                 self.segment_bytes.saturating_mul(2) <= self.log_bytes_max,
@@ -323,7 +323,7 @@ impl BoardProfile {
             if !holds {
                 let named = places.iter().filter(|(name, _)| names.contains(name));
                 let place = named.map(|(_, place)| *place).max().unwrap_or(Span::NOWHERE);
-                report.add(place, message, help.to_owned());
+                errors.add(place, message, help.to_owned());
             }
         }
     }

@@ -28,7 +28,7 @@ struct ConfiguredNumber {
 pub(super) fn fit(
     endpoint: &mut DeclaredSettings<EndpointConfig>,
     board: &BoardProfile,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let asked = |path| {
         let node = endpoint.explicit(path)?;
@@ -50,15 +50,15 @@ pub(super) fn fit(
     config.sets_payload = asked_payload.is_some();
     let help =
         format!("all calls to endpoints share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
-    warn_if_less("payload_max_bytes", asked_payload, payload, &help, report);
-    warn_if_less("pool_size", asked_pool, pool, &help, report);
+    warn_if_less("payload_max_bytes", asked_payload, payload, &help, errors);
+    warn_if_less("pool_size", asked_pool, pool, &help, errors);
 
     // A batch of messages may use half of a request's body. The other half is for the function's states.
     let body = config.body_bytes_max(&board.sizes()) as u64;
     let batch = asked_batch.map_or(body / 2, |asked| asked.number.min(body / 2));
     config.batch.bytes_max = usize::try_from(batch).unwrap_or(usize::MAX);
     let help = format!("a batch may use half of `payload_max_bytes`, which is {body} on this board");
-    warn_if_less("bytes", asked_batch, batch, &help, report);
+    warn_if_less("bytes", asked_batch, batch, &help, errors);
 
     let retry = &mut config.retry;
     if !has_attempts {
@@ -97,22 +97,22 @@ fn affordable(
 pub(super) fn read_files(
     endpoint: &mut DeclaredSettings<EndpointConfig>,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let transport = &mut Arc::make_mut(&mut endpoint.config).transport;
     for file in &endpoint.files {
-        let Some(bytes) = file.read(read, report) else { continue };
+        let Some(bytes) = file.read(read, errors) else { continue };
         match file.used_as {
-            FileUse::KeyPassword => transport.tls.key_password = file.secret(bytes, report).map(Secret),
+            FileUse::KeyPassword => transport.tls.key_password = file.secret(bytes, errors).map(Secret),
             FileUse::Header(index) => {
-                let Some(value) = file.secret(bytes, report) else { continue };
+                let Some(value) = file.secret(bytes, errors) else { continue };
                 if let Err(what) = check_header_value(&value) {
-                    report.add(file.place, format!("`{}` {what}", file.path.display()), None);
+                    errors.add(file.place, format!("`{}` {what}", file.path.display()), None);
                 } else if let Some((_, secret)) = transport.headers.get_mut(index) {
                     *secret = Secret(value);
                 }
             }
-            _ => file.check_pem(&bytes, report),
+            _ => file.check_pem(&bytes, errors),
         }
     }
 }
@@ -132,9 +132,9 @@ impl EndpointSecrets for DeclaredSettings<EndpointConfig> {
 
     fn read_again(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<Arc<EndpointConfig>> {
         let mut again = self.clone();
-        let mut report = ErrorCollector::new(Arc::default());
-        read_files(&mut again, read, &mut report);
-        report.finish(again.config).ok()
+        let mut errors = ErrorCollector::new(Arc::default());
+        read_files(&mut again, read, &mut errors);
+        errors.finish(again.config).ok()
     }
 }
 
@@ -155,11 +155,11 @@ fn warn_if_less(
     asked: Option<ConfiguredNumber>,
     used: u64,
     help: &str,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     if let Some(asked) = asked.filter(|asked| used < asked.number) {
         let message = format!("`{name}` {} is too large for this board's memory; using {used}", asked.number);
-        report.warn(asked.place, message, help.to_owned());
+        errors.warn(asked.place, message, help.to_owned());
     }
 }
 

@@ -18,12 +18,12 @@ pub(super) fn defines(name: &str, known: &[&str]) -> bool {
 }
 
 /// Reports a kind that only a plug-in defines.
-pub(super) fn report_kind(kind: &str, place: Span, report: &mut ErrorCollector) {
+pub(super) fn report_kind(kind: &str, place: Span, errors: &mut ErrorCollector) {
     let message =
         format!("unknown kind `{kind}`: only a Java plug-in can define it, and FogFun runs no Java");
     let help = "replace an ingress or egress by one for Kafka, MQTT or HTTP, and serve embedded functions \
                 from an endpoint";
-    report.add(place, message, help.to_owned());
+    errors.add(place, message, help.to_owned());
 }
 
 /// Compares word by word, because whole names share so much that `io.statefun.pulsar.v1/ingress` would be

@@ -27,7 +27,7 @@ impl Specification {
     }
 
     /// Checks that endpoints with the same command ask for the same processes.
-    pub(super) fn check_processes(&self, report: &mut ErrorCollector) {
+    pub(super) fn check_processes(&self, errors: &mut ErrorCollector) {
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             let Some(program) = endpoint.program() else { continue };
             let differs = |earlier: &&DeclaredSettings<EndpointConfig>| {
@@ -38,11 +38,11 @@ impl Specification {
                 })
             };
             if let Some(earlier) = self.endpoints[..index].iter().find(differs) {
-                let line = report.line(earlier.place(&["processes", "program"]));
+                let line = errors.line(earlier.place(&["processes", "program"]));
                 let message =
                     format!("this endpoint shares the processes of `{program}` with the endpoint in {line}");
                 let help = "give both the same `processes`".to_owned();
-                report.add(endpoint.place(&["processes", "program"]), message, help);
+                errors.add(endpoint.place(&["processes", "program"]), message, help);
             }
         }
     }

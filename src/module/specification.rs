@@ -38,9 +38,9 @@ impl Specification {
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, LoadErrors> {
         let source = Arc::new(SourceFile::new(file_name, text));
-        let mut report = ErrorCollector::new(Arc::clone(&source));
-        report.time_zone = environment("TZ");
-        let time = TimeSettings::from_system(report.time_zone.as_deref());
+        let mut errors = ErrorCollector::new(Arc::clone(&source));
+        errors.time_zone = environment("TZ");
+        let time = TimeSettings::from_system(errors.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
 
         let variables = RefCell::new(Vec::new());
@@ -49,58 +49,58 @@ impl Specification {
             variables.borrow_mut().push(value.clone());
             Some(value)
         };
-        let mut documents = yaml::read(text, Some(&noted), &mut report);
-        report.variables = variables.into_inner();
+        let mut documents = yaml::read(text, Some(&noted), &mut errors);
+        errors.variables = variables.into_inner();
 
-        merge_wiring(text, &mut documents, &mut report);
-        share_broker(&mut documents, &mut report);
+        merge_wiring(text, &mut documents, &mut errors);
+        share_broker(&mut documents, &mut errors);
         if documents.is_empty() {
             let help = "for example a document of kind `fogfun.mqtt.v1/ingress`".to_owned();
-            report.add_unless_any(Span::NOWHERE, "the file is empty", help);
+            errors.add_unless_any(Span::NOWHERE, "the file is empty", help);
         }
 
         if let [only] = documents.as_slice()
             && translate::is_old_form(only)
         {
-            documents = translate::modern(only, &mut report);
+            documents = translate::modern(only, &mut errors);
         }
         for protocol in PROTOCOLS {
-            protocol.adjust(&mut documents, &mut report);
+            protocol.adjust(&mut documents, &mut errors);
         }
 
         // Schedules need the module's time zone, wherever its document is in the file.
         let is_of_time = |document: &&Yaml| document.find("kind").and_then(Yaml::text) == Some(TIME_KIND);
         let (of_time, others): (Vec<_>, Vec<_>) = documents.iter().partition(is_of_time);
         for document in of_time.into_iter().chain(others) {
-            module.read(document, &mut report);
+            module.read(document, &mut errors);
         }
 
-        module.share_sessions(&documents, &mut report);
+        module.share_sessions(&documents, &mut errors);
         module.share_outboxes(&documents);
 
-        module.check_ids(&mut report);
-        module.check_entities(&mut report);
-        module.check_echoes(&mut report);
-        module.gather_at_listener(&mut report);
-        module.warn_of_assumed_window(&mut report);
-        module.warn_of_unused_expiry(&mut report);
-        module.check_results_for_sites(&[], &mut report);
-        module.choose_reporters(&documents, &mut report);
-        module.check_client_ids(&mut report);
-        module.check_ports(&mut report);
-        module.check_endpoints(&mut report);
-        module.check_processes(&mut report);
+        module.check_ids(&mut errors);
+        module.check_entities(&mut errors);
+        module.check_echoes(&mut errors);
+        module.gather_at_listener(&mut errors);
+        module.warn_of_assumed_window(&mut errors);
+        module.warn_of_unused_expiry(&mut errors);
+        module.check_results_for_sites(&[], &mut errors);
+        module.choose_reporters(&documents, &mut errors);
+        module.check_client_ids(&mut errors);
+        module.check_ports(&mut errors);
+        module.check_endpoints(&mut errors);
+        module.check_processes(&mut errors);
 
         let declared = module.declared();
         for protocol in PROTOCOLS {
-            protocol.check(&declared, &mut report);
+            protocol.check(&declared, &mut errors);
         }
 
-        module.warnings = report.take_warnings();
+        module.warnings = errors.take_warnings();
         // Use the default board until `with_board`. Its warnings are discarded, since it may not apply.
         let unheard = &mut ErrorCollector::new(Arc::clone(&module.source));
         module.fit_endpoints(&BoardProfile::default(), unheard);
-        report.finish(module)
+        errors.finish(module)
     }
 
     /// Makes the Home Assistant entities at the metrics broker use the status topic of `node` as their
@@ -132,7 +132,7 @@ impl Specification {
 
     /// Fills in the board's defaults, and checks the settings against the board's limits.
     pub fn with_board(mut self, board: &BoardProfile) -> Result<Self, LoadErrors> {
-        let mut report = ErrorCollector::new(Arc::clone(&self.source));
+        let mut errors = ErrorCollector::new(Arc::clone(&self.source));
         for session in &mut self.at_brokers {
             if session.explicit("receiveMaximum").is_none() {
                 Arc::make_mut(&mut session.config).receive_maximum = board.session_receive_maximum();
@@ -143,7 +143,7 @@ impl Specification {
 
             // A shared outbox has the keep-alive of its egresses, which report it.
             if !session.is_shared_outbox() {
-                check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut report);
+                check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut errors);
             }
 
             if matches!(session.role, Role::Egress(_)) {
@@ -158,40 +158,40 @@ impl Specification {
                     session.receive_maximum,
                     share / reserve
                 );
-                report.add(session.place(&["id"]), message, None);
+                errors.add(session.place(&["id"]), message, None);
             }
         }
 
         if let Some(metrics) = &self.metrics {
-            check_keep_alive(metrics.keep_alive, metrics.place(&["keepAlive"]), board, &mut report);
+            check_keep_alive(metrics.keep_alive, metrics.place(&["keepAlive"]), board, &mut errors);
         }
-        self.fit_listener(board, &mut report);
-        self.fit_endpoints(board, &mut report);
-        self.warnings.extend(report.take_warnings());
-        report.finish(self)
+        self.fit_listener(board, &mut errors);
+        self.fit_endpoints(board, &mut errors);
+        self.warnings.extend(errors.take_warnings());
+        errors.finish(self)
     }
 
     /// Reads the passwords and time zones, and checks that the TLS files are readable.
     pub fn with_files(mut self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Result<Self, LoadErrors> {
-        let mut report = ErrorCollector::new(Arc::clone(&self.source));
+        let mut errors = ErrorCollector::new(Arc::clone(&self.source));
         for session in &mut self.at_brokers {
-            if let Some(password) = read_password(&session.files, read, &mut report) {
+            if let Some(password) = read_password(&session.files, read, &mut errors) {
                 Arc::make_mut(&mut session.config).password = Some(password);
             }
         }
         if let Some(metrics) = &mut self.metrics
-            && let Some(password) = read_password(&metrics.files, read, &mut report)
+            && let Some(password) = read_password(&metrics.files, read, &mut errors)
         {
             Arc::make_mut(&mut metrics.config).password = Some(password);
         }
-        self.check_files_of_listener(read, &mut report);
+        self.check_files_of_listener(read, &mut errors);
         for endpoint in &mut self.endpoints {
-            endpoint::read_files(endpoint, read, &mut report);
+            endpoint::read_files(endpoint, read, &mut errors);
         }
-        self.others.iter().chain(&self.gateway).for_each(|other| other.check_files(read, &mut report));
-        self.others.iter_mut().for_each(|other| read_zone_file(other, read, &mut report));
-        self.warnings.extend(report.take_warnings());
-        report.finish(self)
+        self.others.iter().chain(&self.gateway).for_each(|other| other.check_files(read, &mut errors));
+        self.others.iter_mut().for_each(|other| read_zone_file(other, read, &mut errors));
+        self.warnings.extend(errors.take_warnings());
+        errors.finish(self)
     }
 
     /// Reads only the files that calls to remote functions need.
@@ -199,76 +199,76 @@ impl Specification {
         mut self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     ) -> Result<Self, LoadErrors> {
-        let mut report = ErrorCollector::new(Arc::clone(&self.source));
-        self.endpoints.iter_mut().for_each(|endpoint| endpoint::read_files(endpoint, read, &mut report));
-        report.finish(self)
+        let mut errors = ErrorCollector::new(Arc::clone(&self.source));
+        self.endpoints.iter_mut().for_each(|endpoint| endpoint::read_files(endpoint, read, &mut errors));
+        errors.finish(self)
     }
 
-    fn read(&mut self, document: &Yaml, report: &mut ErrorCollector) {
-        let Some(mut fields) = MappingReader::new(document, "a document", report) else {
+    fn read(&mut self, document: &Yaml, errors: &mut ErrorCollector) {
+        let Some(mut fields) = MappingReader::new(document, "a document", errors) else {
             return;
         };
         if let Some(place) = fields.key_place("version")
             && fields.key_place("kind").is_none()
         {
             let help = "one document with `version`, or documents with `kind` and `spec`".to_owned();
-            report.add(place, "a legacy module must be the only document in its file", help);
+            errors.add(place, "a legacy module must be the only document in its file", help);
             return;
         }
 
         let kind = fields.required("kind", "fogfun.mqtt.v1/ingress");
         let spec = fields.required("spec", "{…}");
         if kind.and_then(Yaml::text).is_some_and(plug_in::is_fogfuns) {
-            fields.finish(report);
+            fields.finish(errors);
         } else {
-            fields.finish_leniently(document_hint, report);
+            fields.finish_leniently(document_hint, errors);
         }
 
         let Some(kind_node) = kind else { return };
-        let Some(kind) = fields::type_name(kind_node, report) else {
+        let Some(kind) = fields::type_name(kind_node, errors) else {
             return;
         };
         if let Some((message, help)) = translate::refusal(kind.as_str(), spec) {
-            report.add(kind_node.place, message, help);
+            errors.add(kind_node.place, message, help);
             return;
         }
         let kind = kind.as_str();
         let names = kind_names();
         if plug_in::defines(kind, &names) {
-            plug_in::report_kind(kind, kind_node.place, report);
+            plug_in::report_kind(kind, kind_node.place, errors);
             return;
         }
         if !names.contains(&kind) {
-            report.add(kind_node.place, format!("unknown kind `{kind}`"), suggest::help(kind, names));
+            errors.add(kind_node.place, format!("unknown kind `{kind}`"), suggest::help(kind, names));
             return;
         }
 
         let Some(spec) = spec.filter(|spec| spec.value != Value::Broken) else { return };
         if let Some(known) = KINDS.iter().find(|known| known.name == kind) {
-            (known.read)(spec, self, report);
+            (known.read)(spec, self, errors);
         } else if let Some(protocol) = PROTOCOLS.iter().find(|protocol| protocol.kinds().contains(&kind))
-            && let Some(read) = protocol.read(kind, spec, report)
+            && let Some(read) = protocol.read(kind, spec, errors)
         {
-            self.add(kind, read, report);
+            self.add(kind, read, errors);
         }
     }
 
-    fn check_ids(&self, report: &mut ErrorCollector) {
+    fn check_ids(&self, errors: &mut ErrorCollector) {
         let ids = self.ids();
         for (index, (id, place)) in ids.iter().enumerate() {
             for (_, first) in ids.iter().take(index).filter(|(earlier, _)| earlier == id) {
-                twice(*place, "the id", id.as_str(), *first, report);
+                twice(*place, "the id", id.as_str(), *first, errors);
             }
         }
     }
 
     /// Rejects duplicate client ids: a broker disconnects a client when another connects with its id.
-    fn check_client_ids(&self, report: &mut ErrorCollector) {
+    fn check_client_ids(&self, errors: &mut ErrorCollector) {
         let address = |broker: &BrokerConfig| (broker.host.clone(), broker.port);
         let mut add_error = |place, who: String, client_id: &str| {
             let message = format!("{who} have the same client id `{client_id}` at the same broker");
             let help = "each would keep disconnecting the other at the broker";
-            report.add(place, message, help.to_owned());
+            errors.add(place, message, help.to_owned());
         };
         for (index, session) in self.sessions().enumerate() {
             for earlier in self.sessions().take(index) {
@@ -291,7 +291,7 @@ impl Specification {
     }
 
     /// Warns if `{name...}` matches the module's own results: the id `a/set` would publish to `a/set/set`.
-    fn check_echoes(&self, report: &mut ErrorCollector) {
+    fn check_echoes(&self, errors: &mut ErrorCollector) {
         for ingress in &self.at_brokers {
             let Role::Ingress { subscriptions } = &ingress.role else { continue };
             for (subscription, node) in subscriptions.iter().zip(ingress.spec.items_of("topics")) {
@@ -307,14 +307,14 @@ impl Specification {
                             egress.name, topic.text
                         );
                         let help = "capture a fixed number of levels, as in `…/{room}/{name}` with `id: '{room}/{name}'`";
-                        report.warn(node.find("topic").unwrap_or(node).place, message, help.to_owned());
+                        errors.warn(node.find("topic").unwrap_or(node).place, message, help.to_owned());
                     }
                 }
             }
         }
     }
 
-    fn check_ports(&self, report: &mut ErrorCollector) {
+    fn check_ports(&self, errors: &mut ErrorCollector) {
         for (index, (http, ours)) in self.declared_ports().enumerate() {
             for (earlier, theirs) in self.declared_ports().take(index) {
                 let same_address =
@@ -324,15 +324,15 @@ impl Specification {
                     let second = http.name();
                     let port = ours.port();
                     let message = format!("`{first}` and `{second}` listen on the same port {port}");
-                    let help = format!("the first is in {}", report.line(earlier.place(&["port"])));
-                    report.add(http.place(&["port"]), message, help);
+                    let help = format!("the first is in {}", errors.line(earlier.place(&["port"])));
+                    errors.add(http.place(&["port"]), message, help);
                 }
             }
         }
     }
 
     /// Checks that no function or namespace has two endpoints.
-    fn check_endpoints(&self, report: &mut ErrorCollector) {
+    fn check_endpoints(&self, errors: &mut ErrorCollector) {
         for (index, endpoint) in self.endpoints.iter().enumerate() {
             let mut earlier = self.endpoints.iter().take(index);
             let Some(earlier) = earlier.find(|earlier| earlier.functions == endpoint.functions) else {
@@ -342,15 +342,15 @@ impl Specification {
                 ServedTypes::Function(function_type) => ("the function", function_type.as_str()),
                 ServedTypes::Namespace(namespace) => ("the namespace", namespace.as_str()),
             };
-            let help = format!("the first is in {}", report.line(earlier.place(&["functions"])));
+            let help = format!("the first is in {}", errors.line(earlier.place(&["functions"])));
             let message = format!("{what} `{name}` has a second endpoint");
-            report.add(endpoint.place(&["functions"]), message, help);
+            errors.add(endpoint.place(&["functions"]), message, help);
         }
     }
 
-    fn fit_endpoints(&mut self, board: &BoardProfile, report: &mut ErrorCollector) {
+    fn fit_endpoints(&mut self, board: &BoardProfile, errors: &mut ErrorCollector) {
         for endpoint in &mut self.endpoints {
-            endpoint::fit(endpoint, board, report);
+            endpoint::fit(endpoint, board, errors);
         }
     }
 }
@@ -375,17 +375,17 @@ fn document_hint(key: &str) -> Option<&'static str> {
 fn read_password(
     files: &[ReferencedFile],
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<Secret> {
     let mut secret = None;
     for file in files {
-        let Some(bytes) = file.read(read, report) else { continue };
+        let Some(bytes) = file.read(read, errors) else { continue };
         if file.used_as != FileUse::Password {
-            file.check_pem(&bytes, report);
-        } else if let Some(password) = file.secret(bytes, report) {
+            file.check_pem(&bytes, errors);
+        } else if let Some(password) = file.secret(bytes, errors) {
             if password.len() > usize::from(u16::MAX) {
                 let what = "is too long for a password: MQTT allows 65,535 bytes";
-                report.add(file.place, format!("`{}` {what}", file.path.display()), None);
+                errors.add(file.place, format!("`{}` {what}", file.path.display()), None);
             }
             secret = Some(Secret(password));
         }
@@ -394,7 +394,7 @@ fn read_password(
 }
 
 /// Checks that the keep-alive outlasts an invocation, which blocks the thread that sends PINGREQ.
-fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, report: &mut ErrorCollector) {
+fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, errors: &mut ErrorCollector) {
     let least = board.invocation_max() * 2;
     if keep_alive < least {
         let message = format!(
@@ -402,6 +402,6 @@ fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, rep
             board.invocation_max()
         );
         let help = format!("use at least {least:?}, or lower `invocation_max_ms` in the board file");
-        report.add(place, message, help);
+        errors.add(place, message, help);
     }
 }

@@ -21,23 +21,23 @@ use yaml_text::{lines, scalar};
 
 /// Translates a `module.yaml`. Variables in it stay as they are written.
 pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
-    let mut report = ErrorCollector::new(Arc::new(SourceFile::new(file_name, text)));
-    let read = yaml::read(text, None, &mut report);
+    let mut errors = ErrorCollector::new(Arc::new(SourceFile::new(file_name, text)));
+    let read = yaml::read(text, None, &mut errors);
     if let [only] = read.as_slice()
         && is_old_form(only)
     {
-        let version = legacy::version(only, &mut report);
-        let modern = version.map(|version| legacy::documents(only, version, &mut report));
+        let version = legacy::version(only, &mut errors);
+        let modern = version.map(|version| legacy::documents(only, version, &mut errors));
         let mut omitted = YamlWriter::default();
-        for warning in report.take_warnings() {
+        for warning in errors.take_warnings() {
             omitted.comment(0, &format!("Omitted from line {}: {}.", warning.place.line, warning.message));
         }
-        return report.finish(omitted.text + &documents(&modern.unwrap_or_default(), false));
+        return errors.finish(omitted.text + &documents(&modern.unwrap_or_default(), false));
     }
 
     if read.is_empty() {
         let help = "there is nothing to translate".to_owned();
-        report.add_unless_any(Span::NOWHERE, "the file is empty", help);
+        errors.add_unless_any(Span::NOWHERE, "the file is empty", help);
     }
 
     let mut written = Vec::new();
@@ -55,7 +55,7 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
         };
         written.push(format!("{comments}{own}"));
     }
-    report.finish(written.join("---\n"))
+    errors.finish(written.join("---\n"))
 }
 
 /// Returns whether this is the legacy form, in which one document holds the whole module.
@@ -64,10 +64,10 @@ pub(super) fn is_old_form(document: &Yaml) -> bool {
 }
 
 /// Converts a legacy 3.0 module into documents. Reports any other version, and returns no documents for it.
-pub(super) fn modern(document: &Yaml, report: &mut ErrorCollector) -> Vec<Yaml> {
-    match legacy::version(document, report) {
+pub(super) fn modern(document: &Yaml, errors: &mut ErrorCollector) -> Vec<Yaml> {
+    match legacy::version(document, errors) {
         None => Vec::new(),
-        Some(LegacyVersion::V3) => legacy::documents(document, LegacyVersion::V3, report),
+        Some(LegacyVersion::V3) => legacy::documents(document, LegacyVersion::V3, errors),
         Some(LegacyVersion::V2) => {
             let place = document.find("version").map_or(document.place, |node| node.place);
             let mut unheard = ErrorCollector::new(Arc::default());
@@ -78,7 +78,7 @@ pub(super) fn modern(document: &Yaml, report: &mut ErrorCollector) -> Vec<Yaml> 
             );
             let message =
                 "this is a module of Stateful Functions 2.x, whose functions speak another protocol";
-            report.add(place, message, help);
+            errors.add(place, message, help);
             Vec::new()
         }
     }

@@ -31,7 +31,7 @@ impl DeviceBehaviour {
 #[derive(Debug)]
 pub struct Device {
     pub id: &'static str,
-    pub habits: DeviceBehaviour,
+    pub behaviour: DeviceBehaviour,
     /// It opens no connection before this time.
     pub away_until: Instant,
     filter: Option<Filter>,
@@ -50,10 +50,10 @@ pub struct Device {
 }
 
 impl Device {
-    pub fn new(id: &'static str, habits: DeviceBehaviour) -> Self {
+    pub fn new(id: &'static str, behaviour: DeviceBehaviour) -> Self {
         Self {
             id,
-            habits,
+            behaviour,
             away_until: Instant::MIN,
             filter: None,
             is_subscribed: false,
@@ -103,9 +103,9 @@ impl Device {
     }
 
     pub fn connect(&mut self) {
-        let connect = Connect::new(self.habits.protocol, self.id.to_owned());
+        let connect = Connect::new(self.behaviour.protocol, self.id.to_owned());
         let connect =
-            if self.habits.is_persistent { connect.resuming(std::time::Duration::MAX) } else { connect };
+            if self.behaviour.is_persistent { connect.resuming(std::time::Duration::MAX) } else { connect };
         self.send(&Packet::Connect(Connect { keep_alive_seconds: 0, ..connect }));
     }
 
@@ -123,7 +123,7 @@ impl Device {
     pub fn handle_bytes(&mut self, bytes: &[u8]) {
         self.incoming.extend_from_slice(bytes);
         loop {
-            match read(&mut self.incoming, self.habits.protocol, u32::MAX) {
+            match read(&mut self.incoming, self.behaviour.protocol, u32::MAX) {
                 Ok(Some(packet)) => self.handle_packet(packet),
                 Ok(None) => return,
                 Err(error) => return self.complain(&format!("a malformed packet: {error:?}")),
@@ -133,13 +133,14 @@ impl Device {
 
     pub fn poll_output(&mut self) -> Option<Bytes> {
         while self.is_connected
-            && let Some(id) = (1..=self.habits.window).find(|id| self.flights.iter().all(|it| it.0.id != *id))
+            && let Some(id) =
+                (1..=self.behaviour.window).find(|id| self.flights.iter().all(|it| it.0.id != *id))
             && let Some(publish) = self.unsent.pop_front()
         {
             if publish.qos == Qos::AtMostOnce {
                 self.send(&Packet::Publish(publish));
             } else {
-                let publish = Publish { id, dup: self.habits.dup == Some(true), ..publish };
+                let publish = Publish { id, dup: self.behaviour.dup == Some(true), ..publish };
                 self.send(&Packet::Publish(publish.clone()));
                 self.flights.push((publish, false));
             }
@@ -159,7 +160,10 @@ impl Device {
 
     fn resume(&mut self, is_present: bool) {
         // CONNACK does not wait for the commit of an empty session.
-        if self.habits.is_persistent && !is_present && (self.is_subscribed || !self.acknowledged.is_empty()) {
+        if self.behaviour.is_persistent
+            && !is_present
+            && (self.is_subscribed || !self.acknowledged.is_empty())
+        {
             self.complain("its persistent session is lost");
         }
         self.is_connected = true;
@@ -180,7 +184,7 @@ impl Device {
         for (publish, is_received) in self.flights.clone() {
             self.send(&match is_received {
                 true => Packet::PubRel { id: publish.id, reason: 0 },
-                false => Packet::Publish(Publish { dup: self.habits.dup != Some(false), ..publish }),
+                false => Packet::Publish(Publish { dup: self.behaviour.dup != Some(false), ..publish }),
             });
         }
     }
@@ -204,6 +208,6 @@ impl Device {
     }
 
     fn send(&mut self, packet: &Packet) {
-        write(packet, self.habits.protocol, &mut self.outgoing);
+        write(packet, self.behaviour.protocol, &mut self.outgoing);
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Instance {
     /// How many leading messages are part of a request to a remote function. They stay in memory.
     pub(crate) called_envelopes: u32,
     /// How quickly the remote function answered the last call for this address.
-    pub(crate) pace: CallRiskClass,
+    pub(crate) risk: CallRiskClass,
     pub(crate) timed_size: AdaptiveBatchSize,
     /// [`WORKING`] while the instance is in the list of those with changes for the next cut. Otherwise the
     /// last epoch in which it had changes.
@@ -230,7 +230,7 @@ impl Instances {
             status: SchedulingState::Idle,
             failures: 0,
             called_envelopes: 0,
-            pace: CallRiskClass::default(),
+            risk: CallRiskClass::default(),
             timed_size: AdaptiveBatchSize::default(),
             touched: Epoch(0),
         };

@@ -75,38 +75,39 @@ impl<T: Copy> CallPermits<T> {
     /// Takes a permit for a call, and returns the `CallRiskClass` to pass to `leave`. If none is free, queues
     /// `who` until [`released`](Self::released) returns it.
     #[must_use]
-    pub(crate) fn ask(&mut self, now: Instant, who: T, pace: CallRiskClass) -> Option<CallRiskClass> {
-        if !self.has_room(now, pace) {
-            self.waiting.push_back((who, pace));
+    pub(crate) fn ask(&mut self, now: Instant, who: T, risk: CallRiskClass) -> Option<CallRiskClass> {
+        if !self.has_room(now, risk) {
+            self.waiting.push_back((who, risk));
             return None;
         }
-        Some(self.take(pace))
+        Some(self.take(risk))
     }
 
     /// Gives back a permit, with the `CallRiskClass` under which it was taken. Drain
     /// [`released`](Self::released) afterwards.
-    pub(crate) fn leave(&mut self, pace: CallRiskClass) {
+    pub(crate) fn leave(&mut self, risk: CallRiskClass) {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;
-        self.taken_unproven -= usize::from(pace == CallRiskClass::Unproven);
-        self.has_suspect &= !pace.may_hang();
+        self.taken_unproven -= usize::from(risk == CallRiskClass::Unproven);
+        self.has_suspect &= !risk.may_hang();
     }
 
     /// Gives back the permit of a declined call, and lets `who` have the next one.
-    pub(crate) fn queue_first(&mut self, who: T, pace: CallRiskClass) {
-        self.leave(pace);
-        self.waiting.push_front((who, pace));
+    pub(crate) fn queue_first(&mut self, who: T, risk: CallRiskClass) {
+        self.leave(risk);
+        self.waiting.push_front((who, risk));
     }
 
-    /// Sets how many calls the URL allows, including extra ones. Drain [`released`](Self::released) afterwards.
+    /// Sets how many calls the URL allows, including extra ones. Drain [`released`](Self::released)
+    /// afterwards.
     pub(crate) fn resize(&mut self, of_url: usize) {
         self.most = most_of(of_url);
     }
 
     /// Whether a call that has a permit of this class exceeds the calls that may run at once.
-    pub(crate) fn is_extra(&self, pace: CallRiskClass) -> bool {
+    pub(crate) fn is_extra(&self, risk: CallRiskClass) -> bool {
         self.taken > self.concurrent_max
-            || pace == CallRiskClass::Unproven && self.taken_unproven > most_of(self.concurrent_max)
+            || risk == CallRiskClass::Unproven && self.taken_unproven > most_of(self.concurrent_max)
     }
 
     /// Gives a permit to the first waiting address that may have one.
@@ -115,15 +116,15 @@ impl<T: Copy> CallPermits<T> {
         if self.taken >= self.most {
             return None;
         }
-        let at = self.waiting.iter().position(|&(_, pace)| self.has_room(now, pace))?;
-        let (who, pace) = self.waiting.remove(at)?;
-        Some((who, self.take(pace)))
+        let at = self.waiting.iter().position(|&(_, risk)| self.has_room(now, risk))?;
+        let (who, risk) = self.waiting.remove(at)?;
+        Some((who, self.take(risk)))
     }
 
     /// Returns when to call [`released`](Self::released) even if no call ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let ends = [self.quarantine.prime_suspect_pause().end(), self.quarantine.offender_pause().end()];
-        let admits_one = |end: &Instant| self.waiting.iter().any(|&(_, pace)| self.has_room(*end, pace));
+        let admits_one = |end: &Instant| self.waiting.iter().any(|&(_, risk)| self.has_room(*end, risk));
         ends.into_iter().flatten().filter(admits_one).min()
     }
 
@@ -131,9 +132,9 @@ impl<T: Copy> CallPermits<T> {
         self.waiting.len()
     }
 
-    fn has_room(&self, now: Instant, pace: CallRiskClass) -> bool {
+    fn has_room(&self, now: Instant, risk: CallRiskClass) -> bool {
         self.taken < self.most
-            && match self.in_effect(pace) {
+            && match self.in_effect(risk) {
                 CallRiskClass::Quick | CallRiskClass::Probe => true,
                 CallRiskClass::Unproven => self.taken_unproven < most_of(self.most),
                 CallRiskClass::Suspect => !self.has_suspect,
@@ -144,19 +145,19 @@ impl<T: Copy> CallPermits<T> {
             }
     }
 
-    fn take(&mut self, pace: CallRiskClass) -> CallRiskClass {
-        let pace = self.in_effect(pace);
+    fn take(&mut self, risk: CallRiskClass) -> CallRiskClass {
+        let risk = self.in_effect(risk);
         self.taken += 1;
-        self.taken_unproven += usize::from(pace == CallRiskClass::Unproven);
-        self.has_suspect |= pace.may_hang();
-        pace
+        self.taken_unproven += usize::from(risk == CallRiskClass::Unproven);
+        self.has_suspect |= risk.may_hang();
+        risk
     }
 
-    fn in_effect(&self, pace: CallRiskClass) -> CallRiskClass {
-        if self.quarantine.covers_all() && pace != CallRiskClass::Probe {
+    fn in_effect(&self, risk: CallRiskClass) -> CallRiskClass {
+        if self.quarantine.covers_all() && risk != CallRiskClass::Probe {
             CallRiskClass::Offender
         } else {
-            pace
+            risk
         }
     }
 }
@@ -178,7 +179,7 @@ mod tests {
         let slow = (0..40).filter(|&who| permits.ask(NOW, who, CallRiskClass::Unproven).is_some()).count();
         let quick = (40..80).filter(|&who| permits.ask(NOW, who, CallRiskClass::Quick).is_some()).count();
         assert_eq!((slow, quick, permits.waiting()), (18, 6, 22 + 34));
-        // A returned permit goes to the first waiting address of the same pace.
+        // A returned permit goes to the first waiting address of the same class.
         permits.leave(CallRiskClass::Quick);
         assert_eq!((permits.released(NOW), permits.released(NOW)), (Some((46, CallRiskClass::Quick)), None));
         permits.leave(CallRiskClass::Unproven);

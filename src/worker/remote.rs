@@ -286,8 +286,8 @@ impl RemoteCalls {
     fn return_permit(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = batch.function.0;
-        if let Some(pace) = batch.permit.take() {
-            self.types[function].permits.leave(pace);
+        if let Some(risk) = batch.permit.take() {
+            self.types[function].permits.leave(risk);
         }
         self.release_permits(context.now, function, context.instances);
     }
@@ -385,17 +385,17 @@ impl RemoteCalls {
         let instance = context.instances.at(context.index);
         let function = &mut self.types[batch.function.0];
         if batch.permit.is_none() {
-            let pace = match instance.pace {
-                _ if !function.is_program() => instance.pace,
+            let risk = match instance.risk {
+                _ if !function.is_program() => instance.risk,
                 _ if batch.probe.is_some() => CallRiskClass::Probe,
                 CallRiskClass::Quick | CallRiskClass::Unproven => match batch.history.suspicion {
-                    CrashSuspicion::None => instance.pace,
+                    CrashSuspicion::None => instance.risk,
                     CrashSuspicion::Suspect => CallRiskClass::Suspect,
                     CrashSuspicion::PrimeSuspect => CallRiskClass::PrimeSuspect,
                 },
-                pace => pace,
+                risk => risk,
             };
-            batch.permit = function.permits.ask(context.now, context.index, pace);
+            batch.permit = function.permits.ask(context.now, context.index, risk);
             if batch.permit.is_none() {
                 self.awaited.insert(batch.function.0);
             }

@@ -69,7 +69,7 @@ pub enum MemberOutput {
     /// This board leads. Start the application's node and workers from the log entries through `up_to`.
     Leads {
         up_to: u64,
-        handoff: NewLeaderContext,
+        leader_context: NewLeaderContext,
         /// The messages on which other boards have crashed: hash of the address, hash of the message, number
         /// of crashes.
         died_on: Vec<(u64, u64, u64)>,

@@ -336,7 +336,7 @@ fn the_only_board_reports_what_its_log_has_lost() {
     cluster.pass(Duration::from_secs(1));
     cluster.damage_log(0, 2);
     cluster.pass(Duration::from_secs(1));
-    let is_loss = |output: &_| matches!(output, ReplicatedOutput::Leads { handoff, .. } if handoff.is_degraded && !handoff.is_recovered);
+    let is_loss = |output: &_| matches!(output, ReplicatedOutput::Leads { leader_context, .. } if leader_context.is_degraded && !leader_context.is_recovered);
     assert!(cluster.boards[0].heard.iter().any(is_loss));
 }
 
@@ -363,7 +363,7 @@ fn a_board_goes_on_alone_only_when_no_majority_is_there() {
     cluster.settle();
     let members = cluster.boards[2].member.status().members;
     assert_eq!((members.voters, members.behind), ([BoardId(3)].into(), last));
-    let is_careful = |output: &ReplicatedOutput| matches!(output, ReplicatedOutput::Leads { handoff, .. } if handoff.is_degraded && handoff.is_recovered);
+    let is_careful = |output: &ReplicatedOutput| matches!(output, ReplicatedOutput::Leads { leader_context, .. } if leader_context.is_degraded && leader_context.is_recovered);
     assert!(cluster.boards[2].heard.iter().any(is_careful), "brokers may know more");
 }
 
@@ -438,7 +438,7 @@ fn the_first_leader_after_a_start_of_all_boards_knows_no_runtime_time() {
 /// The runtime time now, by the clock that this board has handed to its node.
 fn handed_ms(cluster: &Cluster, board: usize) -> Option<u64> {
     let clock = cluster.boards[board].heard.iter().find_map(|output| match output {
-        ReplicatedOutput::Leads { handoff, .. } => Some(handoff.runtime),
+        ReplicatedOutput::Leads { leader_context, .. } => Some(leader_context.runtime),
         _ => None,
     });
     clock.unwrap().read(cluster.now).map(|runtime| runtime.as_millis())

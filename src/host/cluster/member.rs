@@ -353,11 +353,11 @@ impl MemberThread {
                 MemberOutput::Replicated(ReplicatedOutput::Raft(RaftEvent::Copy { from })) => {
                     self.emit(MemberReport::Copy(CopierInput::Begin { from: from.0 }));
                 }
-                MemberOutput::Leads { ref handoff, .. } => {
+                MemberOutput::Leads { ref leader_context, .. } => {
                     self.summarise_soon();
                     self.update_support();
                     self.emit(MemberReport::Support(self.wiring.support.get()));
-                    self.emit(MemberReport::Compute(ComputeInput::Lead { term: handoff.term }));
+                    self.emit(MemberReport::Compute(ComputeInput::Lead { term: leader_context.term }));
                     self.emit(MemberReport::Member(output));
                 }
                 MemberOutput::Restart(ref restart) => {

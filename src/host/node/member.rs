@@ -157,7 +157,7 @@ struct BoardContext {
 /// What a newly elected board needs to build its node.
 struct LeaderStartupState {
     up_to: u64,
-    handoff: NewLeaderContext,
+    leader_context: NewLeaderContext,
     suspects: Vec<Suspect>,
     support: ClusterCapabilities,
     is_takeover: bool,
@@ -386,7 +386,7 @@ impl BoardContext {
             relay: Arc::clone(&self.relay),
             http_ports: self.http_relay.take_ports(),
             commands: Arc::clone(&self.commands),
-            clock: lead.handoff.runtime.read(now()).map(ClockAnchor::start),
+            clock: lead.leader_context.runtime.read(now()).map(ClockAnchor::start),
             suspects: lead.suspects,
             support: lead.support,
             is_takeover: lead.is_takeover,
@@ -395,11 +395,11 @@ impl BoardContext {
         let (answer, read) = std::sync::mpsc::sync_channel(1);
         self.store.jobs.push(StoreJob::Read { last: lead.up_to, placement: self.placement, answer });
         let (mut recovered, replayed) = read.recv().map_err(|_| RunError::StoreStopped)?;
-        lead.handoff.adopt(&mut recovered);
+        lead.leader_context.adopt(&mut recovered);
         let loss = "the last records that the boards confirmed may be missing";
-        if lead.handoff.is_recovered {
+        if lead.leader_context.is_recovered {
             log::warn!("recovered: {loss}");
-        } else if lead.handoff.is_degraded {
+        } else if lead.leader_context.is_degraded {
             log::error!("degraded: {loss}");
             self.store.jobs.push(StoreJob::Lacks(loss));
         }

@@ -44,7 +44,7 @@ use super::tally::UnfinishedTotals;
 
 pub(super) struct Egress {
     config: Arc<EgressConfig>,
-    circumstances: EgressFacts,
+    facts: EgressFacts,
     /// Numbers, stores and deletes the records.
     outbox: DurableQueue<Box<QueuedRecord>>,
     tally: UnfinishedTotals,
@@ -112,7 +112,7 @@ impl Egress {
         }
 
         let mut egress = Self {
-            circumstances: EgressFacts { varies_by_record: config.varies_by_record(), recovered: next },
+            facts: EgressFacts { varies_by_record: config.varies_by_record(), recovered: next },
             config,
             outbox: DurableQueue::new(Direction::Out, next),
             tally,
@@ -181,7 +181,7 @@ impl Egress {
                 worker.event(AlarmKind::HttpSeeOther, &format!("{text}. The result counts as delivered"));
                 RecordDisposition::Taken(1)
             }
-            (SenderKey::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.circumstances),
+            (SenderKey::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.facts),
         };
 
         if let RecordDisposition::Wait(failure) | RecordDisposition::Defer(failure) = &disposition {

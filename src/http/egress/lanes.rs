@@ -318,7 +318,7 @@ impl SenderLanes {
         &self,
         request: u64,
         outcome: RequestOutcome,
-        circumstances: &EgressFacts,
+        facts: &EgressFacts,
     ) -> RecordDisposition {
         let RequestOutcome::Failed(failure) = outcome else { return RecordDisposition::Taken(1) };
         let attempt = &self.in_flight[&request];
@@ -332,11 +332,11 @@ impl SenderLanes {
             }
             FailureCause::Refused | FailureCause::Listed | FailureCause::Unfit => true,
             cause if cause.may_be_of_url() => {
-                circumstances.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
+                facts.varies_by_record && lane.missing_at.is_some_and(|taken| taken < attempt.taken)
             }
             FailureCause::Conflict => {
                 let is_in_doubt =
-                    lane.records[0].0 < circumstances.recovered || streak.is_some_and(|it| it.is_in_doubt);
+                    lane.records[0].0 < facts.recovered || streak.is_some_and(|it| it.is_in_doubt);
                 !is_in_doubt || streak.is_some_and(|it| it.conflicts >= CONFLICTS_MAX)
             }
             _ => false,

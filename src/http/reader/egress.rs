@@ -22,38 +22,38 @@ use crate::egress::{
 
 mod service;
 
-pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<EgressConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
+pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredSettings<EgressConfig>> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/egress`", errors)?;
     let mut files = Vec::new();
 
-    let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, report));
+    let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, errors));
     let url_node = fields.required("url", "https://ntfy.example/{caller.id}");
-    let url = url_node.and_then(|node| template(node, UrlTemplate::parse, &mut files, report));
+    let url = url_node.and_then(|node| template(node, UrlTemplate::parse, &mut files, errors));
     let format = fields.required("format", "json");
-    let format = format.and_then(|node| fields::one_of(node, &BodyFormat::ALL, report));
-    let method = fields.one_of("method", &METHODS, report).cloned().unwrap_or(Method::POST);
+    let format = format.and_then(|node| fields::one_of(node, &BodyFormat::ALL, errors));
+    let method = fields.one_of("method", &METHODS, errors).cloned().unwrap_or(Method::POST);
 
     let headers =
-        fields.optional("headers").map(|node| headers(node, &mut files, report)).unwrap_or_default();
+        fields.optional("headers").map(|node| headers(node, &mut files, errors)).unwrap_or_default();
     let entries = fields.optional("headers").map(Yaml::entries).unwrap_or_default();
     let header_names = entries.iter().map(|entry| entry.key.clone()).collect();
 
-    let mut meaning = service::meaning(&mut fields, report);
+    let mut meaning = service::meaning(&mut fields, errors);
     meaning.has_own_login = headers.iter().any(|(name, value)| is_own_login(name, value));
-    let answers = fields.optional("answers").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
-    let give_up_after = fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report);
-    let spacing = keys::spacing(&mut fields, "requests", report);
+    let answers = fields.optional("answers").and_then(|node| fields::boolean(node, errors)).unwrap_or(false);
+    let give_up_after = fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, errors);
+    let spacing = keys::spacing(&mut fields, "requests", errors);
 
     let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
-    let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, report);
-    let requests_max = fields.number("requestsMax", 1, REQUESTS_HIGHEST, report);
+    let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, errors);
+    let requests_max = fields.number("requestsMax", 1, REQUESTS_HIGHEST, errors);
     let is_plain = url.as_ref().is_some_and(|url| !url.is_tls());
-    let tls = keys::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
-    fields.finish(report);
+    let tls = keys::tls_files(&mut fields, is_plain.then_some("http"), &mut files, errors);
+    fields.finish(errors);
 
     let url = url?;
     let private = headers.iter().filter(|(name, _)| ![ACCEPT, CONTENT_TYPE].contains(name));
-    let secrets = secrets_in(url.path(), private.map(|(_, value)| value), &report.variables);
+    let secrets = secrets_in(url.path(), private.map(|(_, value)| value), &errors.variables);
 
     let config = EgressConfig {
         name: name?,
@@ -75,7 +75,7 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
 
     let declared = DeclaredSettings::new(config, spec, files);
     if declared.format == BodyFormat::Influx {
-        check_influx(&declared, report);
+        check_influx(&declared, errors);
     }
     Some(declared)
 }
@@ -85,46 +85,46 @@ fn template<T>(
     node: &Yaml,
     parse: impl FnOnce(&str, &mut dyn FnMut(&str) -> usize) -> Result<T, TemplateError>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<T> {
-    let text = fields::text(node, report)?;
+    let text = fields::text(node, errors)?;
     let parsed = parse(text, &mut |path| {
         files.push(ReferencedFile {
             used_as: FileUse::Password,
-            path: report.beside(path),
+            path: errors.beside(path),
             place: node.place,
         });
         files.len() - 1
     });
-    parsed.map_err(|error| report.add(node.place, error.to_string(), None)).ok()
+    parsed.map_err(|error| errors.add(node.place, error.to_string(), None)).ok()
 }
 
 fn headers(
     node: &Yaml,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Vec<(HeaderName, Template)> {
     if !matches!(node.value, Value::Mapping(_) | Value::Broken) {
         let help = r#"for example `headers: {Authorization: "Bearer {file:token}"}`"#.to_owned();
-        report.add(node.place, "expected a mapping of names to values", help);
+        errors.add(node.place, "expected a mapping of names to values", help);
     }
     if node.entries().len() > ENDPOINT_HEADERS_MAX {
-        report.add(node.place, format!("at most {ENDPOINT_HEADERS_MAX} headers are allowed"), None);
+        errors.add(node.place, format!("at most {ENDPOINT_HEADERS_MAX} headers are allowed"), None);
     }
     let mut headers = Vec::new();
     for entry in node.entries() {
-        let name = header_name(entry, &headers, report);
+        let name = header_name(entry, &headers, errors);
         let text = entry.value.text().unwrap_or_default();
         if text.len() > HEADER_BYTES_MAX || text.contains(char::is_control) {
             let message = format!("a header's value must be one line of at most {HEADER_BYTES_MAX} bytes");
-            report.add(entry.value.place, message, None);
+            errors.add(entry.value.place, message, None);
         }
-        let Some((name, value)) = name.zip(template(&entry.value, Template::parse, files, report)) else {
+        let Some((name, value)) = name.zip(template(&entry.value, Template::parse, files, errors)) else {
             continue;
         };
         if name == "idempotency-key" && !value.has_key() && !value.varies_by_record() {
             let help = r#"for quotation marks, write `'"{idempotencyKey}"'`"#.to_owned();
-            report.add(entry.value.place, "all results would have the same `Idempotency-Key`", help);
+            errors.add(entry.value.place, "all results would have the same `Idempotency-Key`", help);
         }
         headers.push((name, value));
     }
@@ -134,7 +134,7 @@ fn headers(
 fn header_name(
     entry: &MappingEntry,
     earlier: &[(HeaderName, Template)],
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<HeaderName> {
     let fault = match HeaderName::try_from(&entry.key) {
         Err(_) => "is not a valid header name",
@@ -142,7 +142,7 @@ fn header_name(
         Ok(name) if earlier.iter().any(|(earlier, _)| *earlier == name) => "appears twice",
         Ok(name) => return Some(name),
     };
-    report.reject(entry.key_place, format!("`{}` {fault}", entry.key), None)
+    errors.reject(entry.key_place, format!("`{}` {fault}", entry.key), None)
 }
 
 /// Whether each record fills this header with credentials, judging by the name of the header or of its
@@ -156,18 +156,18 @@ fn is_own_login(header: &HeaderName, value: &Template) -> bool {
         && value.names().any(|placeholder| names_login(header.as_str()) || names_login(placeholder))
 }
 
-fn check_influx(egress: &DeclaredSettings<EgressConfig>, report: &mut ErrorCollector) {
+fn check_influx(egress: &DeclaredSettings<EgressConfig>, errors: &mut ErrorCollector) {
     if egress.varies_by_record() || egress.templates().any(Template::has_key) {
         let message =
             "`format: influx` sends many records in one request, so `{file:…}` is its only placeholder";
-        report.add(egress.place(&["format"]), message, "put the id into a tag of the point".to_owned());
+        errors.add(egress.place(&["format"]), message, "put the id into a tag of the point".to_owned());
     }
     if egress.answers {
         let message = "`format: influx` sends many records in one request, so it cannot answer a single one";
-        report.add(egress.place(&["answers"]), message, "remove `answers`".to_owned());
+        errors.add(egress.place(&["answers"]), message, "remove `answers`".to_owned());
     }
     if egress.method == Method::GET {
-        report.add(
+        errors.add(
             egress.place(&["method"]),
             "a GET has no body for the points",
             "remove `method`".to_owned(),
@@ -177,7 +177,7 @@ fn check_influx(egress: &DeclaredSettings<EgressConfig>, report: &mut ErrorColle
     let mut precisions = parameters.filter_map(|parameter| parameter.strip_prefix("precision="));
     if precisions.any(|precision| !["n", "ns", "nanosecond"].contains(&precision)) {
         let message = "FogFun sends times in nanoseconds, but the URL sets a different `precision`";
-        report.add(egress.place(&["url"]), message, "remove `precision`".to_owned());
+        errors.add(egress.place(&["url"]), message, "remove `precision`".to_owned());
     }
 }
 

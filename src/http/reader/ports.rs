@@ -16,19 +16,19 @@ use crate::config::{
     AllowedTargets, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, PLAYGROUND_INGRESS, RequestFormat,
 };
 
-pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/ingress`", report)?;
-    let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, report));
-    let listen = listen(&mut fields, LOOPBACK, report);
-    let path = fields.optional("path").and_then(|node| path(node, report));
-    let targets = fields.optional("targets").map(|node| targets(node, report));
-    let function_methods = fields.optional("methods").map(|node| function_methods(node, report));
-    let origins = fields.optional("origins").map(|node| origins(node, report));
-    let allows_get = fields.optional("allowGet").and_then(|node| fields::boolean(node, report));
-    let payload_bytes_max = fields.number("payloadBytesMax", 1, SizeLimits::HIGHEST.value_bytes, report);
-    let idempotency_keys = fields.number("idempotencyKeys", 0, MESSAGE_IDS_REMEMBERED_MAX, report);
-    let wait_max = fields.duration("waitMax", Duration::ZERO, WAIT_MAX_MAX, report);
-    fields.finish(report);
+pub(super) fn read_ingress(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredSettings<HttpConfig>> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.http.v1/ingress`", errors)?;
+    let name = fields.required("id", "example/orders").and_then(|node| fields::type_name(node, errors));
+    let listen = listen(&mut fields, LOOPBACK, errors);
+    let path = fields.optional("path").and_then(|node| path(node, errors));
+    let targets = fields.optional("targets").map(|node| targets(node, errors));
+    let function_methods = fields.optional("methods").map(|node| function_methods(node, errors));
+    let origins = fields.optional("origins").map(|node| origins(node, errors));
+    let allows_get = fields.optional("allowGet").and_then(|node| fields::boolean(node, errors));
+    let payload_bytes_max = fields.number("payloadBytesMax", 1, SizeLimits::HIGHEST.value_bytes, errors);
+    let idempotency_keys = fields.number("idempotencyKeys", 0, MESSAGE_IDS_REMEMBERED_MAX, errors);
+    let wait_max = fields.duration("waitMax", Duration::ZERO, WAIT_MAX_MAX, errors);
+    fields.finish(errors);
     let (name, listen) = name.zip(listen)?;
     let ingress = HttpIngress {
         dialect: RequestFormat::Fogfun,
@@ -47,11 +47,11 @@ pub(super) fn read_ingress(spec: &Yaml, report: &mut ErrorCollector) -> Option<D
 
 pub(super) fn read_playground_ingress(
     spec: &Yaml,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/ingress`", report)?;
-    let listen = listen(&mut fields, EVERY_INTERFACE, report);
-    fields.finish_leniently(playground_hint, report);
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/ingress`", errors)?;
+    let listen = listen(&mut fields, EVERY_INTERFACE, errors);
+    fields.finish_leniently(playground_hint, errors);
     let role = HttpRole::Ingress(HttpIngress {
         dialect: RequestFormat::Playground,
         path: String::new(),
@@ -69,12 +69,12 @@ pub(super) fn read_playground_ingress(
 
 pub(super) fn read_playground_egress(
     spec: &Yaml,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/egress`", report)?;
-    let listen = listen(&mut fields, EVERY_INTERFACE, report);
-    let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, report));
-    fields.finish_leniently(playground_hint, report);
+    let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/egress`", errors)?;
+    let listen = listen(&mut fields, EVERY_INTERFACE, errors);
+    let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, errors));
+    fields.finish_leniently(playground_hint, errors);
     let role = HttpRole::PlaygroundEgress { topics: topics.unwrap_or_default() };
     let config = HttpConfig { name: PLAYGROUND_EGRESS, listen: listen?, role };
     Some(DeclaredSettings::new(config, spec, Vec::new()))
@@ -91,51 +91,51 @@ fn playground_hint(key: &str) -> Option<&'static str> {
 fn listen(
     fields: &mut MappingReader<'_>,
     default: Ipv4Addr,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<SocketAddr> {
-    let address = fields.optional("address").and_then(|node| keys::ip_address(node, report));
-    let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, report)?;
+    let address = fields.optional("address").and_then(|node| keys::ip_address(node, errors));
+    let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, errors)?;
     Some(SocketAddr::new(address.unwrap_or(IpAddr::V4(default)), port))
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.
-fn path(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn path(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     if !text.starts_with('/') || text.contains("//") || !text.bytes().all(is_plain) {
         let help = "for example `/records`; letters, digits and `-._~/`".to_owned();
-        return report.reject(node.place, format!("`{text}` is not a valid path"), help);
+        return errors.reject(node.place, format!("`{text}` is not a valid path"), help);
     }
     Some(text.trim_end_matches('/').to_owned())
 }
 
-fn targets(node: &Yaml, report: &mut ErrorCollector) -> Vec<ServedTypes> {
-    let nodes = fields::items(node, report).unwrap_or_default();
+fn targets(node: &Yaml, errors: &mut ErrorCollector) -> Vec<ServedTypes> {
+    let nodes = fields::items(node, errors).unwrap_or_default();
     if nodes.is_empty() {
         let help = "without `targets` every function can be addressed".to_owned();
-        report.add(node.place, "`targets` must not be empty", help);
+        errors.add(node.place, "`targets` must not be empty", help);
     }
-    nodes.iter().filter_map(|node| keys::served(node, report)).collect()
+    nodes.iter().filter_map(|node| keys::served(node, errors)).collect()
 }
 
-fn function_methods(node: &Yaml, report: &mut ErrorCollector) -> Vec<(TypeName, String)> {
+fn function_methods(node: &Yaml, errors: &mut ErrorCollector) -> Vec<(TypeName, String)> {
     let mut methods = Vec::new();
-    for node in fields::items(node, report).unwrap_or_default() {
-        let Some(text) = fields::text(node, report) else { continue };
+    for node in fields::items(node, errors).unwrap_or_default() {
+        let Some(text) = fields::text(node, errors) else { continue };
         let (function, method) = text.rsplit_once('/').unwrap_or_default();
         match TypeName::parse(function) {
             Ok(function) if !method.is_empty() => methods.push((function, method.to_owned())),
-            _ => report.add(node.place, format!("`{text}` is not of the form `namespace/name/method`"), None),
+            _ => errors.add(node.place, format!("`{text}` is not of the form `namespace/name/method`"), None),
         }
     }
     methods
 }
 
 /// Reads origins in the form that browsers send: lower case, without path or default port.
-fn origins(node: &Yaml, report: &mut ErrorCollector) -> Vec<String> {
+fn origins(node: &Yaml, errors: &mut ErrorCollector) -> Vec<String> {
     let mut origins = Vec::new();
-    for node in fields::items(node, report).unwrap_or_default() {
-        let Some(text) = fields::text(node, report) else { continue };
+    for node in fields::items(node, errors).unwrap_or_default() {
+        let Some(text) = fields::text(node, errors) else { continue };
         let is_site = text.split_once("://").is_some_and(|(scheme, host)| {
             let port = if scheme == "https" { ":443" } else { ":80" };
             let is_plain = |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && byte != b'/';
@@ -146,26 +146,26 @@ fn origins(node: &Yaml, report: &mut ErrorCollector) -> Vec<String> {
         } else {
             let help = "write it as a browser sends it: `https://panel.example` or `http://panel.local:3000`"
                 .to_owned();
-            report.add(node.place, format!("`{text}` is not a valid origin"), help);
+            errors.add(node.place, format!("`{text}` is not a valid origin"), help);
         }
     }
     origins
 }
 
-fn topics(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<String>> {
-    let nodes = fields::items(node, report)?;
+fn topics(node: &Yaml, errors: &mut ErrorCollector) -> Option<Vec<String>> {
+    let nodes = fields::items(node, errors)?;
     if nodes.len() > PLAYGROUND_TOPICS_MAX {
         let message = format!("at most {PLAYGROUND_TOPICS_MAX} topics are allowed, found {}", nodes.len());
-        return report.reject(node.place, message, None);
+        return errors.reject(node.place, message, None);
     }
     let mut topics: Vec<String> = Vec::new();
     for node in nodes {
-        let Some(topic) = fields::text(node, report) else {
+        let Some(topic) = fields::text(node, errors) else {
             continue;
         };
         if topics.iter().any(|earlier| earlier == topic) {
             let message = format!("the topic `{topic}` appears twice, so this entry is ignored");
-            report.warn(node.place, message, "remove it".to_owned());
+            errors.warn(node.place, message, "remove it".to_owned());
             continue;
         }
         topics.push(topic.to_owned());

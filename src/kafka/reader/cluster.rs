@@ -16,13 +16,13 @@ pub fn read<'n>(
     fields: &mut MappingReader<'n>,
     properties: &mut UnreadProperties<'n>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> ClusterConfig {
     let address = match properties.take("bootstrap.servers") {
         Some(servers) => fields.optional("address").or(Some(servers)),
         None => fields.required("address", "kafka:9092"),
     };
-    let client_id = properties.take("client.id").and_then(|node| name(node, report));
+    let client_id = properties.take("client.id").and_then(|node| name(node, errors));
 
     let protocols = [
         ("PLAINTEXT", (false, false)),
@@ -31,7 +31,7 @@ pub fn read<'n>(
         ("SASL_SSL", (true, true)),
     ];
     let protocol_node = properties.take("security.protocol");
-    let protocol = protocol_node.and_then(|node| word(node, &protocols, report));
+    let protocol = protocol_node.and_then(|node| word(node, &protocols, errors));
 
     // Without `security.protocol`, FogFun's own keys (`caFile`, `user` and so on) decide on TLS and login.
     // Java's properties for them apply only if it is set, as in Java.
@@ -44,20 +44,20 @@ pub fn read<'n>(
         && (has_files && !is_tls || has_user && !is_sasl)
     {
         let message = "this `security.protocol` would ignore `user` or the TLS files that are set here";
-        report.add(node.place, message, "`SASL_SSL` uses both".to_owned());
+        errors.add(node.place, message, "`SASL_SSL` uses both".to_owned());
     }
 
-    let user = keys::login(fields, files, report);
+    let user = keys::login(fields, files, errors);
     let password_file = files.first().map(|file| (file.path.clone(), file.place));
     if let Some((_, place)) = password_file.as_ref()
         && !is_sasl
     {
-        report.add(*place, "a password without `user`", None);
+        errors.add(*place, "a password without `user`", None);
     }
-    let login = is_sasl.then(|| login(user, password_file.map(|file| file.0), properties, report));
+    let login = is_sasl.then(|| login(user, password_file.map(|file| file.0), properties, errors));
     if let Some(None) = login {
         let help = "add `user` and `passwordFile`".to_owned();
-        report.add_unless_any(
+        errors.add_unless_any(
             protocol_node.map_or(fields.place(), |node| node.place),
             "the login needs both a user and a password",
             help,
@@ -65,25 +65,25 @@ pub fn read<'n>(
     }
 
     ClusterConfig {
-        bootstrap: address.and_then(|node| addresses(node, report)).unwrap_or_default(),
+        bootstrap: address.and_then(|node| addresses(node, errors)).unwrap_or_default(),
         client_id: client_id.unwrap_or_else(|| "fogfun".to_owned()),
-        tls: is_tls.then(|| tls(fields, properties, files, report)),
+        tls: is_tls.then(|| tls(fields, properties, files, errors)),
         login: login.flatten(),
     }
 }
 
 /// Reads the name of a group or client.
-pub(super) fn name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    match fields::text(node, report)? {
+pub(super) fn name(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    match fields::text(node, errors)? {
         long if long.len() > 255 => {
-            report.reject(node.place, "a consumer group id or client id may have at most 255 bytes", None)
+            errors.reject(node.place, "a consumer group id or client id may have at most 255 bytes", None)
         }
         name => Some(name.to_owned()),
     }
 }
 
 /// Reads `host:port,host:port`. Kafka ignores a listener's name before each, as in `PLAINTEXT://host:port`.
-fn addresses(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<BrokerAddress>> {
+fn addresses(node: &Yaml, errors: &mut ErrorCollector) -> Option<Vec<BrokerAddress>> {
     let address = |text: &str| {
         let (host, port) = text.trim().rsplit("://").next()?.rsplit_once(':')?;
         let host = host.trim_matches(['[', ']']);
@@ -95,38 +95,38 @@ fn addresses(node: &Yaml, report: &mut ErrorCollector) -> Option<Vec<BrokerAddre
         })
     };
     let all =
-        fields::text(node, report)?.trim_end_matches(',').split(',').map(address).collect::<Option<_>>();
-    all.or_else(|| fields::expected(node.place, "`host:port`, or several with commas", &node.value, report))
+        fields::text(node, errors)?.trim_end_matches(',').split(',').map(address).collect::<Option<_>>();
+    all.or_else(|| fields::expected(node.place, "`host:port`, or several with commas", &node.value, errors))
 }
 
 fn tls<'n>(
     fields: &mut MappingReader<'n>,
     properties: &mut UnreadProperties<'n>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> TlsFiles {
     if let Some(node) = properties.take("ssl.endpoint.identification.algorithm")
         && !node.text().is_some_and(|text| text.eq_ignore_ascii_case("https"))
     {
         let help = "remove the property, and give each broker a certificate for its host name".to_owned();
-        report.add(node.place, "FogFun always checks a broker's host name against its certificate", help);
+        errors.add(node.place, "FogFun always checks a broker's host name against its certificate", help);
     }
-    let trusted = store("truststore", properties, report);
-    let own = store("keystore", properties, report);
+    let trusted = store("truststore", properties, errors);
+    let own = store("keystore", properties, errors);
     let certificate = fields.optional("clientCertificateFile").or(own);
     let key = fields.optional("clientKeyFile").or(own);
     if let (Some(node), None) | (None, Some(node)) = (certificate, key) {
-        report.add(node.place, "`clientCertificateFile` and `clientKeyFile` require each other", None);
+        errors.add(node.place, "`clientCertificateFile` and `clientKeyFile` require each other", None);
     }
     let key_password =
-        properties.take("ssl.key.password").and_then(|node| password(node, node.text()?, report));
+        properties.take("ssl.key.password").and_then(|node| password(node, node.text()?, errors));
     TlsFiles {
-        ca: keys::file(fields.optional("caFile").or(trusted), FileUse::Ca, files, report),
-        client: keys::file(certificate, FileUse::ClientCertificate, files, report).zip(keys::file(
+        ca: keys::file(fields.optional("caFile").or(trusted), FileUse::Ca, files, errors),
+        client: keys::file(certificate, FileUse::ClientCertificate, files, errors).zip(keys::file(
             key,
             FileUse::ClientKey,
             files,
-            report,
+            errors,
         )),
         key_password,
     }
@@ -136,7 +136,7 @@ fn tls<'n>(
 fn store<'n>(
     name: &str,
     properties: &mut UnreadProperties<'n>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<&'n Yaml> {
     let store_type = properties.take(&format!("ssl.{name}.type")).and_then(Yaml::text).unwrap_or("JKS");
     let location = properties.take(&format!("ssl.{name}.location"))?;
@@ -144,14 +144,14 @@ fn store<'n>(
         return Some(location);
     }
     let help = format!("export it as PEM with `keytool` or `openssl pkcs12`, and set `ssl.{name}.type: PEM`");
-    report.reject(location.place, format!("a {name} of type {store_type} is not supported"), help)
+    errors.reject(location.place, format!("a {name} of type {store_type} is not supported"), help)
 }
 
 fn login(
     user: Option<String>,
     password_file: Option<std::path::PathBuf>,
     properties: &mut UnreadProperties<'_>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<SaslCredentials> {
     let named = properties.take("sasl.mechanism");
     let jaas_node = properties.take("sasl.jaas.config");
@@ -165,7 +165,7 @@ fn login(
     ];
     let name = named.and_then(Yaml::text);
     if let Some((.., what)) = unsupported.iter().find(|it| name == Some(it.0) || module == it.1) {
-        return report.reject(
+        return errors.reject(
             named.or(jaas_node)?.place,
             format!("a login with {what} is not supported"),
             LOGINS.to_owned(),
@@ -173,14 +173,14 @@ fn login(
     }
 
     let mechanism = match named {
-        Some(node) => word(node, &SaslMechanism::ALL.map(|mechanism| (mechanism.name(), mechanism)), report)?,
+        Some(node) => word(node, &SaslMechanism::ALL.map(|mechanism| (mechanism.name(), mechanism)), errors)?,
         None if module == "ScramLoginModule" => {
-            return report.reject(jaas_node?.place, "SCRAM requires `sasl.mechanism`", LOGINS.to_owned());
+            return errors.reject(jaas_node?.place, "SCRAM requires `sasl.mechanism`", LOGINS.to_owned());
         }
         None => SaslMechanism::Plain,
     };
 
-    let password = jaas_node.and_then(|node| password(node, &jaas_option(jaas, "password")?, report));
+    let password = jaas_node.and_then(|node| password(node, &jaas_option(jaas, "password")?, errors));
     let user = user.or_else(|| jaas_option(jaas, "username"))?;
     (password.is_some() || password_file.is_some()).then_some(SaslCredentials {
         mechanism,
@@ -190,9 +190,9 @@ fn login(
     })
 }
 
-fn password(node: &Yaml, text: &str, report: &mut ErrorCollector) -> Option<Secret> {
+fn password(node: &Yaml, text: &str, errors: &mut ErrorCollector) -> Option<Secret> {
     let help = "keep the file private, or take the password from a variable or a `passwordFile`".to_owned();
-    report.warn(node.place, "a password is written in module.yaml", help);
+    errors.warn(node.place, "a password is written in module.yaml", help);
     Some(Secret(text.to_owned()))
 }
 

@@ -8,8 +8,8 @@ use fogfun_document::yaml::{MappingEntry, Value, Yaml};
 pub struct UnreadProperties<'n>(Vec<&'n MappingEntry>);
 
 impl<'n> UnreadProperties<'n> {
-    pub fn read(node: Option<&'n Yaml>, report: &mut ErrorCollector) -> Self {
-        Self(node.map(|node| pairs(node, report)).unwrap_or_default())
+    pub fn read(node: Option<&'n Yaml>, errors: &mut ErrorCollector) -> Self {
+        Self(node.map(|node| pairs(node, errors)).unwrap_or_default())
     }
 
     /// Removes a property, and returns its last value.
@@ -17,13 +17,13 @@ impl<'n> UnreadProperties<'n> {
         self.0.extract_if(.., |entry| entry.key == name).last().map(|entry| &entry.value)
     }
 
-    pub(super) fn size(&mut self, name: &str, report: &mut ErrorCollector) -> Option<usize> {
-        fields::number(self.take(name)?, 1, u32::MAX, report).map(|bytes| bytes as usize)
+    pub(super) fn size(&mut self, name: &str, errors: &mut ErrorCollector) -> Option<usize> {
+        fields::number(self.take(name)?, 1, u32::MAX, errors).map(|bytes| bytes as usize)
     }
 
     /// Reports the properties that were not consumed: as errors if ignoring them would change login, TLS or a
     /// Java class, and otherwise as warnings.
-    pub fn finish(self, report: &mut ErrorCollector) {
+    pub fn finish(self, errors: &mut ErrorCollector) {
         for MappingEntry { key, key_place, .. } in self.0 {
             let help = match key.as_str() {
                 _ if key.ends_with(".class") || key.ends_with(".classes") => "FogFun runs no Java classes",
@@ -33,21 +33,21 @@ impl<'n> UnreadProperties<'n> {
                     "put certificate and key in files, and set `clientCertificateFile` and `clientKeyFile`"
                 }
                 _ => {
-                    report.warn(*key_place, format!("the property `{key}` has no effect"), None);
+                    errors.warn(*key_place, format!("the property `{key}` has no effect"), None);
                     continue;
                 }
             };
-            report.add(*key_place, format!("the property `{key}` is not supported"), help.to_owned());
+            errors.add(*key_place, format!("the property `{key}` is not supported"), help.to_owned());
         }
     }
 }
 
 /// The entries of a list of mappings, as StateFun writes pairs, or of one mapping.
-pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Vec<&'n MappingEntry> {
+pub(super) fn pairs<'n>(node: &'n Yaml, errors: &mut ErrorCollector) -> Vec<&'n MappingEntry> {
     let items = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     for item in items.iter().filter(|item| !matches!(item.value, Value::Mapping(_) | Value::Broken)) {
         // Do not show the item in the error, because it may hold a password.
-        report.add(item.place, "expected `name: value`", None);
+        errors.add(item.place, "expected `name: value`", None);
     }
     items.iter().flat_map(Yaml::entries).collect()
 }

@@ -7,7 +7,7 @@ use fogfun_document::settings::DeclaredSettings;
 use crate::config::KafkaConfig;
 
 /// Checks that connectors share a storage id only if they are Kafka ingresses that read different topics.
-pub(super) fn check(module: &[DeclaredSettings<dyn ConnectorConfig>], report: &mut ErrorCollector) {
+pub(super) fn check(module: &[DeclaredSettings<dyn ConnectorConfig>], errors: &mut ErrorCollector) {
     let all: Vec<_> = module.iter().filter_map(DeclaredSettings::downcast::<KafkaConfig>).collect();
     let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);
 
@@ -23,7 +23,7 @@ pub(super) fn check(module: &[DeclaredSettings<dyn ConnectorConfig>], report: &m
             if *name != kafka.name && !all.iter().any(|it| it.name == *name && may_share(it)) {
                 let message = format!("`{name}` stores its data under `{id}` too");
                 let help = "only Kafka ingresses with different topics can share a `storedAs` id".to_owned();
-                report.add(kafka.place(&["storedAs"]), message, help);
+                errors.add(kafka.place(&["storedAs"]), message, help);
             }
         }
 
@@ -37,7 +37,7 @@ pub(super) fn check(module: &[DeclaredSettings<dyn ConnectorConfig>], report: &m
                     user.name,
                     topic.name
                 );
-                report.warn(kafka.place(&["topics"]), message, "remove that id from the list".to_owned());
+                errors.warn(kafka.place(&["topics"]), message, "remove that id from the list".to_owned());
             }
         }
     }

@@ -11,17 +11,17 @@ use super::Application;
 use crate::error::{ErrorCollector, Span};
 
 impl Application {
-    pub(super) fn check_handlers(&self, functions: &[(TypeName, Handlers)], report: &mut ErrorCollector) {
+    pub(super) fn check_handlers(&self, functions: &[(TypeName, Handlers)], errors: &mut ErrorCollector) {
         for (function_type, handlers) in functions {
             for mistake in handlers.mistakes() {
                 let message = format!("messages to `{function_type}` will fail: {mistake}");
-                report.warn(Span::NOWHERE, message, None);
+                errors.warn(Span::NOWHERE, message, None);
             }
-            self.check_topics(function_type, handlers, report);
+            self.check_topics(function_type, handlers, errors);
         }
     }
 
-    fn check_topics(&self, function_type: &TypeName, handlers: &Handlers, report: &mut ErrorCollector) {
+    fn check_topics(&self, function_type: &TypeName, handlers: &Handlers, errors: &mut ErrorCollector) {
         for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {
@@ -30,7 +30,7 @@ impl Application {
                 {
                     let message = format!("these records will be dead letters of `{function_type}`: {why}");
                     let help = "change `format` or `valueType`, or the type of the handler's parameter";
-                    report.warn(topic.find("topic").unwrap_or(topic).place, message, help.to_owned());
+                    errors.warn(topic.find("topic").unwrap_or(topic).place, message, help.to_owned());
                 }
             }
         }

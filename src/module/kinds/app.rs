@@ -105,34 +105,34 @@ fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {
     spec.entries().iter().filter_map(text).collect()
 }
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCollector) {
     if let Some(first) = module.app_place.replace(spec.begin()) {
-        twice(spec.begin(), "the kind", KIND, first, report);
+        twice(spec.begin(), "the kind", KIND, first, errors);
     }
-    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.python.v1/app`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.python.v1/app`", errors) else {
         return;
     };
     if let Some(node) = fields.required("file", "app.py")
-        && let Some(name) = fields::text(node, report)
+        && let Some(name) = fields::text(node, errors)
         && name.contains('/')
     {
-        report.add(
+        errors.add(
             node.place,
             format!("`{name}` is not in the same directory as module.yaml"),
             "for example `app.py`".to_owned(),
         );
     }
-    fields.finish(report);
+    fields.finish(errors);
 }
 
 /// Merges each generated document into the user's document of the same kind and name, if there is one.
-pub(crate) fn merge_wiring(text: &str, documents: &mut Vec<Yaml>, report: &mut ErrorCollector) {
+pub(crate) fn merge_wiring(text: &str, documents: &mut Vec<Yaml>, errors: &mut ErrorCollector) {
     let Some(separator) = origin::separator_line(text) else { return };
     let own_count = documents.partition_point(|document| document.begin().line < separator);
     for printed in documents.split_off(own_count) {
         let own = documents[..own_count].iter_mut().find(|own| is_same(own, &printed));
         match (own.and_then(Yaml::spec_mut), printed.find("spec")) {
-            (Some(own), Some(spec)) => add_keys(own, spec.entries(), report),
+            (Some(own), Some(spec)) => add_keys(own, spec.entries(), errors),
             _ => documents.push(printed),
         }
     }
@@ -147,13 +147,13 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
 
 /// Adds the generated keys (`printed`) to the user's document. The user's keys win, but overriding a list is
 /// an error, because the application's methods would silently lose their topics or schedules.
-fn add_keys(own: &mut Vec<MappingEntry>, printed: &[MappingEntry], report: &mut ErrorCollector) {
+fn add_keys(own: &mut Vec<MappingEntry>, printed: &[MappingEntry], errors: &mut ErrorCollector) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {
             None => own.push(entry.clone()),
             Some(other) if matches!(entry.value.value, Value::Sequence(_)) => {
-                let message = format!("`{}` is already set by {}", entry.key, report.line(entry.key_place));
-                report.add(other.key_place, message, "remove it here".to_owned());
+                let message = format!("`{}` is already set by {}", entry.key, errors.line(entry.key_place));
+                errors.add(other.key_place, message, "remove it here".to_owned());
             }
             Some(_) => {}
         }

@@ -6,10 +6,10 @@ use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<(DeadLetterOverflowPolicy, Span)> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.dead-letters.v1/policy`", report)?;
+pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<(DeadLetterOverflowPolicy, Span)> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.dead-letters.v1/policy`", errors)?;
     let node = fields.required("whenFull", "wait");
-    fields.finish(report);
+    fields.finish(errors);
     let words = [("drop", DeadLetterOverflowPolicy::Drop), ("wait", DeadLetterOverflowPolicy::Wait)];
-    Some((fields::one_of(node?, &words, report)?, node?.place))
+    Some((fields::one_of(node?, &words, errors)?, node?.place))
 }

@@ -34,59 +34,59 @@ pub(super) enum EndpointVersion {
 pub(super) fn read(
     spec: &Yaml,
     version: EndpointVersion,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<EndpointConfig>> {
     let what = match version {
         EndpointVersion::V1 => "`spec` of `io.statefun.endpoints.v1/http`",
         EndpointVersion::V2 => "`spec` of `io.statefun.endpoints.v2/http`",
     };
-    let mut fields = MappingReader::new(spec, what, report)?;
+    let mut fields = MappingReader::new(spec, what, errors)?;
     let mut files = Vec::new();
 
-    let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, report));
+    let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, errors));
     let url = match fields.optional("program") {
         Some(node) => {
             if let Some(url) = fields.optional("urlPathTemplate") {
                 let help = "remove the URL: the node starts the `program` itself, or with `--replicas URL` \
                             calls it on other machines";
                 let message = "an endpoint cannot have both `program` and `urlPathTemplate`";
-                report.add(url.place, message, help.to_owned());
+                errors.add(url.place, message, help.to_owned());
             }
-            program::read(node, fields.optional("processes"), report)
+            program::read(node, fields.optional("processes"), errors)
         }
         None => {
             if let Some(node) = fields.optional("processes") {
                 let message = "this key is ignored, because the node starts no process for a URL";
-                report.warn(node.place, message, "remove it".to_owned());
+                errors.warn(node.place, message, "remove it".to_owned());
             }
             let url_node = fields.required("urlPathTemplate", "http://functions:8000/statefun");
-            url_node.and_then(|node| url(node, functions.as_ref(), report))
+            url_node.and_then(|node| url(node, functions.as_ref(), errors))
         }
     };
 
     let threshold = fields.optional("maxNumBatchRequests");
-    let threshold = threshold.and_then(|node| threshold_of_batch(node, report)).unwrap_or(BATCH_INVOCATIONS);
-    let batch = batch(fields.optional("batch"), threshold, report);
+    let threshold = threshold.and_then(|node| threshold_of_batch(node, errors)).unwrap_or(BATCH_INVOCATIONS);
+    let batch = batch(fields.optional("batch"), threshold, errors);
     let mut transport = match version {
-        EndpointVersion::V1 => transport::okhttp(fields.optional("timeouts"), report),
-        EndpointVersion::V2 => transport::read(fields.optional("transport"), &mut files, report),
+        EndpointVersion::V1 => transport::okhttp(fields.optional("timeouts"), errors),
+        EndpointVersion::V2 => transport::read(fields.optional("transport"), &mut files, errors),
     };
-    let retry = retry(fields.optional("retry"), report);
+    let retry = retry(fields.optional("retry"), errors);
     let words = [("dead-letter", OnFailure::DeadLetter), ("block", OnFailure::Block)];
-    let on_failure = fields.one_of("onFailure", &words, report);
-    transport.headers = headers(fields.optional("headers"), &mut files, report);
+    let on_failure = fields.one_of("onFailure", &words, errors);
+    transport.headers = headers(fields.optional("headers"), &mut files, errors);
 
     let hint = match version {
         EndpointVersion::V1 => v1_hint,
         EndpointVersion::V2 => v2_hint,
     };
-    fields.finish_leniently(hint, report);
+    fields.finish_leniently(hint, errors);
 
     let (functions, url) = functions.zip(url)?;
     let is_tls = url.url(&TypeName::from_static("example/name")).is_some_and(|url| url.tls);
     if let (false, Some(file)) = (is_tls, files.iter().find(|file| is_of_tls(file.used_as))) {
         let message = "this file is ignored because the endpoint's URL does not use TLS";
-        report.warn(file.place, message, "did you mean `https://`?".to_owned());
+        errors.warn(file.place, message, "did you mean `https://`?".to_owned());
     }
 
     let on_failure = on_failure.unwrap_or_default();
@@ -123,27 +123,27 @@ fn without_ignored(spec: &Yaml, version: EndpointVersion) -> Yaml {
     spec
 }
 
-fn url(node: &Yaml, functions: Option<&ServedTypes>, report: &mut ErrorCollector) -> Option<UrlTemplate> {
-    let text = fields::text(node, report)?;
+fn url(node: &Yaml, functions: Option<&ServedTypes>, errors: &mut ErrorCollector) -> Option<UrlTemplate> {
+    let text = fields::text(node, errors)?;
     let help =
         "for example `http://functions:8000/statefun`; `{function.name}` stands for the function's name";
     let add_error = |message| {
-        report.add(node.place, format!("`{text}` is not a valid endpoint URL: {message}"), help.to_owned())
+        errors.add(node.place, format!("`{text}` is not a valid endpoint URL: {message}"), help.to_owned())
     };
     let template = UrlTemplate::parse(text).map_err(add_error).ok()?;
     if let Some(ServedTypes::Function(function_type)) = functions
         && template.url(function_type).is_none()
     {
         let message = format!("the name of `{function_type}` is not valid in the URL `{text}`");
-        return report.reject(node.place, message, "leave `{function.name}` out".to_owned());
+        return errors.reject(node.place, message, "leave `{function.name}` out".to_owned());
     }
     Some(template)
 }
 
 /// Reads StateFun's back-pressure threshold as the batch limit. Zero or less selects FogFun's maximum.
-fn threshold_of_batch(node: &Yaml, report: &mut ErrorCollector) -> Option<u32> {
+fn threshold_of_batch(node: &Yaml, errors: &mut ErrorCollector) -> Option<u32> {
     let Some(number) = node.text().and_then(|text| text.parse::<i64>().ok()) else {
-        return fields::expected(node.place, "a whole number", &node.value, report);
+        return fields::expected(node.place, "a whole number", &node.value, errors);
     };
     if number <= 0 {
         return Some(BATCH_INVOCATIONS_MAX);
@@ -152,123 +152,123 @@ fn threshold_of_batch(node: &Yaml, report: &mut ErrorCollector) -> Option<u32> {
     if number > i64::from(capped) {
         let message =
             format!("batches are limited to {BATCH_INVOCATIONS_MAX} invocations instead of {number}");
-        report.warn(node.place, message, None);
+        errors.warn(node.place, message, None);
     }
     Some(capped)
 }
 
 /// Reads `batch`. The byte limit is fitted to the board later, when all endpoints are known.
-fn batch(node: Option<&Yaml>, threshold: u32, report: &mut ErrorCollector) -> BatchLimits {
+fn batch(node: Option<&Yaml>, threshold: u32, errors: &mut ErrorCollector) -> BatchLimits {
     let mut limits = BatchLimits { invocations_max: threshold, bytes_max: 0 };
-    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`batch`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`batch`", errors)) else {
         return limits;
     };
     limits.invocations_max =
-        fields.number("invocations", 1, BATCH_INVOCATIONS_MAX, report).unwrap_or(threshold);
-    fields.number("bytes", 1, u32::MAX, report);
-    fields.finish(report);
+        fields.number("invocations", 1, BATCH_INVOCATIONS_MAX, errors).unwrap_or(threshold);
+    fields.number("bytes", 1, u32::MAX, errors);
+    fields.finish(errors);
     limits
 }
 
 /// Reads `retry`. Omitted values are filled in later from the board's defaults.
-fn retry(node: Option<&Yaml>, report: &mut ErrorCollector) -> RetryPolicy {
+fn retry(node: Option<&Yaml>, errors: &mut ErrorCollector) -> RetryPolicy {
     let mut policy = RetryPolicy {
         attempts_max: 1,
         backoff_first: BACKOFF_MIN,
         backoff_max: BACKOFF_MIN,
         down_statuses: DOWN_STATUSES.to_vec(),
     };
-    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`retry`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`retry`", errors)) else {
         return policy;
     };
-    policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, report).unwrap_or(policy.attempts_max);
+    policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, errors).unwrap_or(policy.attempts_max);
 
     let mut backoff = |key| {
         let node = fields.optional(key)?;
-        Some((fields::duration(node, BACKOFF_MIN, BACKOFF_MAX, report)?, node.place))
+        Some((fields::duration(node, BACKOFF_MIN, BACKOFF_MAX, errors)?, node.place))
     };
     let first = backoff("backoff");
     let most = backoff("backoffMax");
     if let (Some((first, _)), Some((most, place))) = (first, most)
         && first > most
     {
-        report.add(place, format!("`backoffMax` {most:?} is shorter than `backoff` {first:?}"), None);
+        errors.add(place, format!("`backoffMax` {most:?} is shorter than `backoff` {first:?}"), None);
     }
     policy.backoff_first = first.map_or(BACKOFF_MIN, |(first, _)| first);
     policy.backoff_max = most.map_or(BACKOFF_MIN, |(most, _)| most);
 
-    if let Some(nodes) = fields.optional("downStatuses").and_then(|node| fields::items(node, report)) {
-        let statuses = nodes.iter().filter_map(|node| fields::number(node, 400, 599, report));
+    if let Some(nodes) = fields.optional("downStatuses").and_then(|node| fields::items(node, errors)) {
+        let statuses = nodes.iter().filter_map(|node| fields::number(node, 400, 599, errors));
         policy.down_statuses = statuses.collect();
         policy.down_statuses.sort();
         policy.down_statuses.dedup();
     }
 
-    fields.finish(report);
+    fields.finish(errors);
     policy
 }
 
 fn headers(
     node: Option<&Yaml>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Vec<(String, Secret)> {
-    let Some((node, nodes)) = node.and_then(|node| Some((node, fields::items(node, report)?))) else {
+    let Some((node, nodes)) = node.and_then(|node| Some((node, fields::items(node, errors)?))) else {
         return Vec::new();
     };
     if nodes.len() > ENDPOINT_HEADERS_MAX {
         let message = format!("at most {ENDPOINT_HEADERS_MAX} headers are allowed, found {}", nodes.len());
-        report.add(node.place, message, None);
+        errors.add(node.place, message, None);
         return Vec::new();
     }
 
     let mut headers: Vec<(String, Secret)> = Vec::new();
     for node in nodes {
-        let Some(mut fields) = MappingReader::new(node, "a header field", report) else {
+        let Some(mut fields) = MappingReader::new(node, "a header field", errors) else {
             continue;
         };
         let name =
-            fields.required("name", "authorization").and_then(|node| header_name(node, &headers, report));
+            fields.required("name", "authorization").and_then(|node| header_name(node, &headers, errors));
 
         let value_node = fields.optional("value");
         let file_node = fields.optional("valueFile");
         let value = value_node.and_then(|node| {
-            let text = fields::text(node, report)?;
-            let add_error = |what| report.add(node.place, format!("this text {what}"), None);
+            let text = fields::text(node, errors)?;
+            let add_error = |what| errors.add(node.place, format!("this text {what}"), None);
             check_header_value(text).map_err(add_error).ok()?;
             Some(text.to_owned())
         });
         if value_node.is_some() == file_node.is_some() && !fields.has_others() {
-            report.add(fields.place(), "a header needs exactly one of `value` and `valueFile`", None);
+            errors.add(fields.place(), "a header needs exactly one of `value` and `valueFile`", None);
         }
         if let Some(file) = file_node
-            && let Some(path) = fields::path(file, report)
+            && let Some(path) = fields::path(file, errors)
         {
             files.push(ReferencedFile { used_as: FileUse::Header(headers.len()), path, place: file.place });
         }
 
-        fields.finish(report);
+        fields.finish(errors);
         headers.push((name.unwrap_or_default(), Secret(value.unwrap_or_default())));
     }
     headers
 }
 
-fn header_name(node: &Yaml, earlier: &[(String, Secret)], report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn header_name(node: &Yaml, earlier: &[(String, Secret)], errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     let name = text.to_ascii_lowercase();
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if !name.bytes().all(is_token) {
-        return report.reject(node.place, format!("`{text}` is not a valid header name"), None);
+        return errors.reject(node.place, format!("`{text}` is not a valid header name"), None);
     }
     if is_reserved_header(&name) || ["accept", "content-type"].contains(&name.as_str()) {
-        return report.reject(
+        return errors.reject(
             node.place,
             format!("`{text}` is set by FogFun and cannot be overridden"),
             None,
         );
     }
     if earlier.iter().any(|(earlier, _)| *earlier == name) {
-        return report.reject(node.place, format!("the header field `{text}` appears twice"), None);
+        return errors.reject(node.place, format!("the header field `{text}` appears twice"), None);
     }
     Some(name)
 }

@@ -13,22 +13,22 @@ pub(super) fn read(
     node: &Yaml,
     pattern: &TopicPattern,
     format: Option<PayloadFormat>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<Vec<IdPart>> {
-    let text = fields::text(node, report)?;
+    let text = fields::text(node, errors)?;
     if !text.contains('{') {
-        check_fixed(node, text, pattern, report);
+        check_fixed(node, text, pattern, errors);
     }
     let mut parts = Vec::new();
     let mut rest = text;
     while let Some((before, behind)) = rest.split_once('{') {
         let Some((name, behind)) = behind.split_once('}') else {
-            return report.reject(node.place, format!("`{text}` has a brace that is not closed"), None);
+            return errors.reject(node.place, format!("`{text}` has a brace that is not closed"), None);
         };
         let part = if name.starts_with('/') {
-            IdPart::JsonPointer(json_pointer(node, name, format, report)?)
+            IdPart::JsonPointer(json_pointer(node, name, format, errors)?)
         } else {
-            IdPart::Capture(capture(node, name, pattern, report)?)
+            IdPart::Capture(capture(node, name, pattern, errors)?)
         };
         parts.extend([IdPart::Text(before.to_owned()), part]);
         rest = behind;
@@ -39,7 +39,7 @@ pub(super) fn read(
 }
 
 /// Rejects a fixed id that looks like forgotten braces, which would merge the states of all devices.
-fn check_fixed(node: &Yaml, id: &str, pattern: &TopicPattern, report: &mut ErrorCollector) {
+fn check_fixed(node: &Yaml, id: &str, pattern: &TopicPattern, errors: &mut ErrorCollector) {
     let remedy = if pattern.capture_names().any(|capture| capture == id) {
         Some("for a fixed id, rename the capture")
     } else {
@@ -47,10 +47,10 @@ fn check_fixed(node: &Yaml, id: &str, pattern: &TopicPattern, report: &mut Error
     };
     if let Some(remedy) = remedy {
         let message = format!("without braces, all records of this topic would go to the one id `{id}`");
-        report.add(node.place, message, format!("did you mean `\"{{{id}}}\"`? Otherwise: {remedy}"));
+        errors.add(node.place, message, format!("did you mean `\"{{{id}}}\"`? Otherwise: {remedy}"));
     } else if id.len() > ID_BYTES_MAX {
         let message = format!("an id may have at most {ID_BYTES_MAX} bytes, but this one has {}", id.len());
-        report.add(node.place, message, None);
+        errors.add(node.place, message, None);
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn capture(
     node: &Yaml,
     name: &str,
     pattern: &TopicPattern,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<String> {
     let names: Vec<&str> = pattern.capture_names().collect();
     if names.contains(&name) {
@@ -67,7 +67,7 @@ pub(super) fn capture(
     }
     let message = format!("the topic `{}` has no capture `{name}`", pattern.text);
     let remedy = format!("write `{{{name}}}` as one level of the topic");
-    report.reject(node.place, message, help_or(name, &names, &remedy))
+    errors.reject(node.place, message, help_or(name, &names, &remedy))
 }
 
 /// Checks a JSON pointer (RFC 6901); `""` is the whole document.
@@ -75,7 +75,7 @@ pub(super) fn json_pointer(
     node: &Yaml,
     pointer: &str,
     format: Option<PayloadFormat>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<String> {
     let escapes_end_well = pointer.split('~').skip(1).all(|behind| behind.starts_with(['0', '1']));
     if !(pointer.is_empty() || pointer.starts_with('/')) || !escapes_end_well {
@@ -84,10 +84,10 @@ pub(super) fn json_pointer(
             "for example `/{}`; `~0` stands for `~` and `~1` for `/`",
             pointer.replace(['~', '.', '$', '/'], "")
         );
-        return report.reject(node.place, message, help);
+        return errors.reject(node.place, message, help);
     }
     if format.is_some_and(|format| format != PayloadFormat::Json) {
-        return report.reject(node.place, "a JSON pointer needs `format: json`", None);
+        return errors.reject(node.place, "a JSON pointer needs `format: json`", None);
     }
     Some(pointer.to_owned())
 }

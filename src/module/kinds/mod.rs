@@ -63,24 +63,24 @@ pub(super) struct DocumentKind {
     /// The value of `kind:`.
     pub(super) name: &'static str,
     /// Reads the document's `spec:` node.
-    pub(super) read: fn(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector),
+    pub(super) read: fn(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCollector),
 }
 
 pub(super) const KINDS: &[DocumentKind] = &[
     DocumentKind {
         name: "fogfun.mqtt.v1/ingress",
-        read: |spec, module, report| module.at_brokers.extend(mqtt_ingress::read(spec, report)),
+        read: |spec, module, errors| module.at_brokers.extend(mqtt_ingress::read(spec, errors)),
     },
     DocumentKind {
         name: "fogfun.mqtt.v1/egress",
-        read: |spec, module, report| module.at_brokers.extend(mqtt_egress::read(spec, report)),
+        read: |spec, module, errors| module.at_brokers.extend(mqtt_egress::read(spec, errors)),
     },
-    DocumentKind { name: mqtt_broker::KIND, read: |spec, _, report| mqtt_broker::check(spec, report) },
+    DocumentKind { name: mqtt_broker::KIND, read: |spec, _, errors| mqtt_broker::check(spec, errors) },
     DocumentKind { name: "fogfun.mqtt.v1/listener", read: mqtt_listener::read },
     DocumentKind {
         name: "fogfun.schedule.v1/ingress",
-        read: |spec, module, report| {
-            module.others.extend(schedule::read(spec, &module.time, report).map(DeclaredSettings::erase))
+        read: |spec, module, errors| {
+            module.others.extend(schedule::read(spec, &module.time, errors).map(DeclaredSettings::erase))
         },
     },
     DocumentKind { name: app::KIND, read: app::read },
@@ -90,14 +90,14 @@ pub(super) const KINDS: &[DocumentKind] = &[
     DocumentKind { name: "fogfun.state.v1/rename", read: rename::read },
     DocumentKind {
         name: ENDPOINT_V2,
-        read: |spec, module, report| {
-            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V2, report))
+        read: |spec, module, errors| {
+            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V2, errors))
         },
     },
     DocumentKind {
         name: ENDPOINT_V1,
-        read: |spec, module, report| {
-            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V1, report))
+        read: |spec, module, errors| {
+            module.endpoints.extend(endpoint::read(spec, EndpointVersion::V1, errors))
         },
     },
 ];
@@ -270,12 +270,12 @@ impl Specification {
         &mut self,
         kind: &str,
         read: DeclaredSettings<dyn ConnectorConfig>,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) {
         if read.role() != ConnectorRole::Gateway {
             self.others.push(read);
         } else if let Some(first) = &self.gateway {
-            twice(read.place(&[]), "the kind", kind, first.place(&[]), report);
+            twice(read.place(&[]), "the kind", kind, first.place(&[]), errors);
         } else {
             self.gateway = Some(read);
         }
@@ -329,21 +329,21 @@ impl Specification {
         targets
     }
 
-    fn read_metrics(spec: &Yaml, module: &mut Self, report: &mut ErrorCollector) {
-        let Some(metrics) = metrics::read(spec, report) else { return };
+    fn read_metrics(spec: &Yaml, module: &mut Self, errors: &mut ErrorCollector) {
+        let Some(metrics) = metrics::read(spec, errors) else { return };
         if let Some(first) = &module.metrics {
             let line = first.place(&[]).line;
             let help = format!("the first is in line {line}; use an MQTT bridge to reach other brokers");
-            report.add(spec.begin(), "metrics can be published to only one broker", help);
+            errors.add(spec.begin(), "metrics can be published to only one broker", help);
         } else {
             module.metrics = Some(metrics);
         }
     }
 
-    fn read_dead_letters(spec: &Yaml, module: &mut Self, report: &mut ErrorCollector) {
-        let Some((when_full, place)) = dead_letters::read(spec, report) else { return };
+    fn read_dead_letters(spec: &Yaml, module: &mut Self, errors: &mut ErrorCollector) {
+        let Some((when_full, place)) = dead_letters::read(spec, errors) else { return };
         if let Some(first) = module.when_full_place {
-            twice(place, "the key", "whenFull", first, report);
+            twice(place, "the key", "whenFull", first, errors);
         } else {
             module.when_full = when_full;
             module.when_full_place = Some(place);
@@ -352,9 +352,9 @@ impl Specification {
 }
 
 /// Reports a duplicate declaration.
-pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, report: &mut ErrorCollector) {
+pub(super) fn twice(place: Span, what: &str, name: &str, first: Span, errors: &mut ErrorCollector) {
     let message = format!("{what} `{name}` is declared twice");
-    report.add(place, message, format!("the first is in {}", report.line(first)));
+    errors.add(place, message, format!("the first is in {}", errors.line(first)));
 }
 
 /// The values that `kind:` may have.

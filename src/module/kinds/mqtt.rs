@@ -22,18 +22,18 @@ use crate::yaml::Yaml;
 pub(super) fn session(
     fields: &mut MappingReader<'_>,
     role: Role,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<(SessionConfig, Vec<ReferencedFile>)> {
-    let id = fields.required("id", "example/fridges").and_then(|node| fields::type_name(node, report));
+    let id = fields.required("id", "example/fridges").and_then(|node| fields::type_name(node, errors));
     let mut files = Vec::new();
-    let broker = broker(fields, &mut files, report);
-    let client_id = fields.optional("clientId").and_then(|node| client_id(node, report));
-    let session_expiry = session_expiry(fields, broker.protocol, report);
-    let user = login(fields, broker.protocol, &mut files, report);
-    let keep_alive = keep_alive(fields, report);
+    let broker = broker(fields, &mut files, errors);
+    let client_id = fields.optional("clientId").and_then(|node| client_id(node, errors));
+    let session_expiry = session_expiry(fields, broker.protocol, errors);
+    let user = login(fields, broker.protocol, &mut files, errors);
+    let keep_alive = keep_alive(fields, errors);
     let board = BoardProfile::default();
-    let receive_maximum = fields.number("receiveMaximum", 1, u16::MAX, report);
-    let packet_bytes_max = fields.number("packetBytesMax", PACKET_BYTES_MIN, PACKET_BYTES_MAX, report);
+    let receive_maximum = fields.number("receiveMaximum", 1, u16::MAX, errors);
+    let packet_bytes_max = fields.number("packetBytesMax", PACKET_BYTES_MIN, PACKET_BYTES_MAX, errors);
     let user_at_named_broker = fields.optional("broker").and(user.as_deref());
     let name = id?;
     let client_id = client_id.or(user_at_named_broker.map(|user| client_id_of_user(user, &name)));
@@ -55,15 +55,15 @@ pub(super) fn session(
 }
 
 /// Reads `qos`. The default is 2, which exactly-once delivery requires.
-pub(super) fn qos(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Qos {
+pub(super) fn qos(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -> Qos {
     let words = [("0", Qos::AtMostOnce), ("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
-    fields.one_of("qos", &words, report).unwrap_or(Qos::ExactlyOnce)
+    fields.one_of("qos", &words, errors).unwrap_or(Qos::ExactlyOnce)
 }
 
-pub(super) fn template(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicTemplate> {
-    let text = fields::text(node, report)?;
+pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<TopicTemplate> {
+    let text = fields::text(node, errors)?;
     let template = TopicTemplate::parse(text);
-    template.map_err(|error| report.add(node.place, format!("`{text}`: {error}"), None)).ok()
+    template.map_err(|error| errors.add(node.place, format!("`{text}`: {error}"), None)).ok()
 }
 
 /// Reads `user` and `passwordFile`.
@@ -71,46 +71,46 @@ pub(super) fn login(
     fields: &mut MappingReader<'_>,
     protocol: Protocol,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<String> {
-    let user = keys::login(fields, files, report);
+    let user = keys::login(fields, files, errors);
     if let Some(node) = fields.optional("passwordFile")
         && files.iter().any(|file| file.place == node.place)
         && protocol == Protocol::V311
         && fields.optional("user").is_none()
     {
         let message = format!("a password ({}) without `user`", node.text().unwrap_or_default());
-        report.add(node.place, message, "add `user`: MQTT 3.1.1 requires it with a password".to_owned());
+        errors.add(node.place, message, "add `user`: MQTT 3.1.1 requires it with a password".to_owned());
     }
     user
 }
 
 /// Reads `keepAlive`. The default is 30 seconds.
-pub(super) fn keep_alive(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Duration {
-    fields.duration("keepAlive", KEEP_ALIVE_MIN, KEEP_ALIVE_MAX, report).unwrap_or(KEEP_ALIVE)
+pub(super) fn keep_alive(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -> Duration {
+    fields.duration("keepAlive", KEEP_ALIVE_MIN, KEEP_ALIVE_MAX, errors).unwrap_or(KEEP_ALIVE)
 }
 
 pub(super) fn broker(
     fields: &mut MappingReader<'_>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> BrokerConfig {
     let address_node = fields.required("address", "mqtt://localhost");
     let is_listener = address_node.and_then(Yaml::text) == Some(LISTENER);
     let url_node = if is_listener { None } else { address_node };
     let url = url_node.and_then(|node| {
-        let text = fields::text(node, report)?;
+        let text = fields::text(node, errors)?;
         let meant = "did you mean `listener`?".to_owned();
         let word = text.split(':').next().unwrap_or_default();
         match BrokerUrl::parse(text) {
             Ok(url) if url.host == LISTENER => {
                 let help = "for the node's own listener the whole address is `listener`, without `mqtt://`";
-                report.warn(node.place, "this is a broker on a host named `listener`", help.to_owned());
+                errors.warn(node.place, "this is a broker on a host named `listener`", help.to_owned());
                 Some(url)
             }
             Ok(url) => Some(url),
             Err((message, help)) => {
-                report.add(
+                errors.add(
                     node.place,
                     message,
                     if nearest(word, [LISTENER]).is_some() { meant } else { help },
@@ -121,14 +121,14 @@ pub(super) fn broker(
     });
 
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
-    let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
+    let protocol = fields.one_of("protocol", &protocols, errors).unwrap_or(Protocol::V5);
 
     let tls = url.as_ref().is_some_and(|url| url.tls);
     let web_socket_path = url.as_ref().and_then(|url| url.web_socket_path.clone());
     let scheme = if web_socket_path.is_some() { "ws" } else { "mqtt" };
     let plain_scheme = (url.is_some() && !tls).then_some(scheme);
-    let tls_files = keys::tls_files(fields, plain_scheme, files, report);
-    let alpn = fields.optional("alpn").and_then(|node| alpn(node, plain_scheme, report));
+    let tls_files = keys::tls_files(fields, plain_scheme, files, errors);
+    let alpn = fields.optional("alpn").and_then(|node| alpn(node, plain_scheme, errors));
 
     let without_url = if is_listener { LISTENER } else { "" };
     let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
@@ -137,27 +137,27 @@ pub(super) fn broker(
 
 /// Reads `alpn`, a protocol name for TLS. `plain_scheme` is the address's scheme if that has no TLS, which is
 /// an error.
-fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn alpn(node: &Yaml, plain_scheme: Option<&str>, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     if let Some(scheme) = plain_scheme {
         let message = format!("`alpn` is for TLS, but `{scheme}://` does not use TLS");
-        return report.reject(node.place, message, format!("did you mean `{scheme}s://`?"));
+        return errors.reject(node.place, message, format!("did you mean `{scheme}s://`?"));
     }
     if !(1..=ALPN_BYTES_MAX).contains(&text.len()) {
         let message = format!("a protocol name must have 1 to {ALPN_BYTES_MAX} bytes");
-        return report.reject(node.place, message, None);
+        return errors.reject(node.place, message, None);
     }
     Some(text.to_owned())
 }
 
-pub(super) fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+pub(super) fn client_id(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     if text.len() > CLIENT_ID_BYTES_MAX {
         let message = format!(
             "a client id may have at most {CLIENT_ID_BYTES_MAX} bytes, but this one has {}",
             text.len()
         );
-        return report.reject(node.place, message, None);
+        return errors.reject(node.place, message, None);
     }
     Some(text.to_owned())
 }
@@ -165,20 +165,20 @@ pub(super) fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<Stri
 fn session_expiry(
     fields: &mut MappingReader<'_>,
     protocol: Protocol,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<Duration> {
     let node = fields.optional("sessionExpiry")?;
     if protocol == Protocol::V311 {
         let message = "MQTT 3.1.1 has no session expiry";
-        return report.reject(
+        return errors.reject(
             node.place,
             message,
             "leave it out: the broker's own setting applies".to_owned(),
         );
     }
-    let expiry = fields::duration(node, SESSION_EXPIRY_MIN, SESSION_EXPIRY_MAX, report)?;
+    let expiry = fields::duration(node, SESSION_EXPIRY_MIN, SESSION_EXPIRY_MAX, errors)?;
     if expiry.subsec_nanos() > 0 {
-        return report.reject(node.place, "MQTT counts session expiry in whole seconds", None);
+        return errors.reject(node.place, "MQTT counts session expiry in whole seconds", None);
     }
     Some(expiry)
 }

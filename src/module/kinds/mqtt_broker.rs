@@ -16,16 +16,16 @@ pub(super) const KIND: &str = "fogfun.mqtt.v1/broker";
 
 /// Copies each broker's keys into the documents that use it. A document's own keys win. A document with its
 /// own `address` gets none, so that a login never goes to another broker.
-pub(crate) fn share_broker(documents: &mut [Yaml], report: &mut ErrorCollector) {
+pub(crate) fn share_broker(documents: &mut [Yaml], errors: &mut ErrorCollector) {
     let brokers: Vec<_> = documents.iter().filter(|document| kind_of(document) == KIND).cloned().collect();
     for (index, broker) in brokers.iter().enumerate() {
         if let Some(first) = find(&brokers[..index], name_of(broker)) {
-            report_second(broker, first, report);
+            report_second(broker, first, errors);
         }
     }
     for document in documents.iter_mut().filter(|document| CLIENTS.contains(&kind_of(document))) {
         let Some(spec) = document.find("spec") else { continue };
-        let shared = shared_with(spec, &brokers, report);
+        let shared = shared_with(spec, &brokers, errors);
         let Some(own) = document.spec_mut() else { continue };
         for entry in shared {
             if own.iter().all(|other| other.key != entry.key) {
@@ -42,25 +42,25 @@ pub(super) fn find<'n>(documents: &'n [Yaml], name: Option<&str>) -> Option<&'n 
 }
 
 /// Returns the keys that an ingress or egress gets from its broker.
-fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut ErrorCollector) -> Vec<MappingEntry> {
+fn shared_with(spec: &Yaml, brokers: &[Yaml], errors: &mut ErrorCollector) -> Vec<MappingEntry> {
     let has_address = spec.find("address").is_some();
     let Some(node) = spec.find("broker").filter(|node| node.value != Value::Null) else {
         return if has_address { Vec::new() } else { find(brokers, None).map(keys_of).unwrap_or_default() };
     };
     if has_address {
-        report.add(
+        errors.add(
             node.place,
             "the document has both `broker` and `address`",
             "remove one of them".to_owned(),
         );
-    } else if let Some(name) = fields::text(node, report) {
+    } else if let Some(name) = fields::text(node, errors) {
         if let Some(broker) = find(brokers, Some(name)) {
             return keys_of(broker);
         }
         let add = || format!("add a document of kind `{KIND}` with `name: {name}` and its `address`");
         let near = suggest::nearest(name, brokers.iter().filter_map(name_of));
         let help = near.map_or_else(add, |near| format!("did you mean `{near}`?"));
-        report.add(node.place, format!("module.yaml has no broker with the name `{name}`"), help);
+        errors.add(node.place, format!("module.yaml has no broker with the name `{name}`"), help);
     }
     vec![broken_address(node.place)]
 }
@@ -86,33 +86,33 @@ fn name_of(broker: &Yaml) -> Option<&str> {
     broker.find("spec")?.find("name")?.text()
 }
 
-fn report_second(second: &Yaml, first: &Yaml, report: &mut ErrorCollector) {
+fn report_second(second: &Yaml, first: &Yaml, errors: &mut ErrorCollector) {
     if let Some(name) = name_of(second) {
-        return twice(second.begin(), "the broker", name, first.begin(), report);
+        return twice(second.begin(), "the broker", name, first.begin(), errors);
     }
     let help = format!("the first is in line {}; give this one a `name`", first.begin().line);
-    report.add(second.begin(), format!("a module may have only one `{KIND}` without a name"), help);
+    errors.add(second.begin(), format!("a module may have only one `{KIND}` without a name"), help);
 }
 
 /// Reports the mistakes in the document, even if no other document uses it.
-pub(super) fn check(spec: &Yaml, report: &mut ErrorCollector) {
-    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/broker`", report) else {
+pub(super) fn check(spec: &Yaml, errors: &mut ErrorCollector) {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/broker`", errors) else {
         return;
     };
     if let Some(node) = fields.optional("name")
-        && let Some(name) = fields::text(node, report)
+        && let Some(name) = fields::text(node, errors)
         && !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     {
         let help = "use letters, digits, `-` and `_`, as in `hub`".to_owned();
-        report.add(node.place, format!("`{name}` is not a valid name for a broker"), help);
+        errors.add(node.place, format!("`{name}` is not a valid name for a broker"), help);
     }
     let files = &mut Vec::new();
-    let broker = mqtt::broker(&mut fields, files, report);
-    mqtt::login(&mut fields, broker.protocol, files, report);
-    mqtt_one_session::check(&mut fields, report);
+    let broker = mqtt::broker(&mut fields, files, errors);
+    mqtt::login(&mut fields, broker.protocol, files, errors);
+    mqtt_one_session::check(&mut fields, errors);
     // `choose_reporters` reads this key.
     fields.optional("report");
-    fields.finish(report);
+    fields.finish(errors);
 }
 
 impl Specification {

@@ -12,12 +12,12 @@ use crate::keys;
 use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/egress`", report)?;
+pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/egress`", errors)?;
     let topic_node = fields.optional("topic");
-    let topic = topic_node.and_then(|node| mqtt::template(node, report));
-    let qos = mqtt::qos(&mut fields, report);
-    let retain = fields.optional("retain").and_then(|node| fields::boolean(node, report));
+    let topic = topic_node.and_then(|node| mqtt::template(node, errors));
+    let qos = mqtt::qos(&mut fields, errors);
+    let retain = fields.optional("retain").and_then(|node| fields::boolean(node, errors));
 
     // `format` is required only with `topic`. Without one, each record brings its own topic and encoded
     // payload.
@@ -25,27 +25,27 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
         Some(_) => fields.required("format", "number"),
         None => fields.optional("format"),
     };
-    let format = format_node.and_then(|node| keys::format(node, report));
+    let format = format_node.and_then(|node| keys::format(node, errors));
     if let (None, Some(node)) = (topic_node, format_node) {
         let message = "`format` requires the egress to have a `topic`";
-        report.add(node.place, message, "add `topic: …`, or leave `format` out".to_owned());
+        errors.add(node.place, message, "add `topic: …`, or leave `format` out".to_owned());
     }
 
     let entity_node = fields.optional("homeAssistant");
     let home_assistant = match (entity_node, &topic) {
-        (Some(node), Some(topic)) => home_assistant::read(node, topic, report),
+        (Some(node), Some(topic)) => home_assistant::read(node, topic, errors),
         (Some(node), None) if topic_node.is_none() => {
             let message = "`homeAssistant` requires the egress to have a `topic`";
-            report.add(node.place, message, "add `topic: …`".to_owned());
+            errors.add(node.place, message, "add `topic: …`".to_owned());
             Vec::new()
         }
         _ => Vec::new(),
     };
 
     let keyed =
-        fields.optional("keyedTopics").and_then(|node| fields::items(node, report)).unwrap_or_default();
+        fields.optional("keyedTopics").and_then(|node| fields::items(node, errors)).unwrap_or_default();
     let keyed_topics =
-        keyed.iter().filter_map(|node| fields::text(node, report)).map(str::to_owned).collect();
+        keyed.iter().filter_map(|node| fields::text(node, errors)).map(str::to_owned).collect();
     let role = Role::Egress(EgressConfig {
         topic,
         keyed_topics,
@@ -54,20 +54,20 @@ pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredS
         retain: retain.unwrap_or(!home_assistant.is_empty()),
         format: format.unwrap_or(PayloadFormat::Raw),
         home_assistant,
-        give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report),
-        spacing: keys::spacing(&mut fields, "records", report),
-        source_topic: result_sources::read(&mut fields, report),
+        give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, errors),
+        spacing: keys::spacing(&mut fields, "records", errors),
+        source_topic: result_sources::read(&mut fields, errors),
     });
 
-    let session = mqtt::session(&mut fields, role, report);
-    reject_url_arguments(&mut fields, report);
-    fields.finish(report);
+    let session = mqtt::session(&mut fields, role, errors);
+    reject_url_arguments(&mut fields, errors);
+    fields.finish(errors);
     session.map(|(config, files)| DeclaredSettings::new(config, spec, files))
 }
 
 impl Specification {
     /// Warns once if results with QoS 2 use MQTT 3.1.1. Only these stay in flight at Mosquitto.
-    pub(crate) fn warn_of_assumed_window(&self, report: &mut ErrorCollector) {
+    pub(crate) fn warn_of_assumed_window(&self, errors: &mut ErrorCollector) {
         let mut egresses = self.mqtt().filter(|session| has_qos_2(session) && !session.broker.is_listener());
         let Some(egress) = egresses.find(|egress| egress.broker.protocol == Protocol::V311) else { return };
 
@@ -77,28 +77,28 @@ impl Specification {
         );
         let help =
             "keep that setting at its default or higher, or use MQTT 5, where the broker states its limit";
-        report.warn(egress.place(&["protocol"]), message, help.to_owned());
+        errors.warn(egress.place(&["protocol"]), message, help.to_owned());
     }
 
-    pub(crate) fn warn_of_unused_expiry(&self, report: &mut ErrorCollector) {
+    pub(crate) fn warn_of_unused_expiry(&self, errors: &mut ErrorCollector) {
         for node in self.at_listener.iter().filter_map(|egress| egress.explicit("giveUpAfter")) {
-            let key = if report.is_wiring(node.place) { "give_up_after" } else { "giveUpAfter" };
+            let key = if errors.is_wiring(node.place) { "give_up_after" } else { "giveUpAfter" };
             let message = format!("`{key}` has no effect at the listener, which accepts each result at once");
             let help = "a device with a persistent session still gets an old result when it returns; to prevent \
                 that, let it connect with a clean session, and do not retain the result";
-            report.warn(node.place, message, help.to_owned());
+            errors.warn(node.place, message, help.to_owned());
         }
     }
 }
 
 /// Reports the arguments of an `Output` that only an HTTP egress has, in the spelling of Python and Rust.
-fn reject_url_arguments(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
+fn reject_url_arguments(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) {
     for (key, argument) in URL_ARGUMENTS {
         if let Some(place) = fields.key_place(key)
-            && report.is_wiring(place)
+            && errors.is_wiring(place)
         {
             let message = format!("`{argument}` is only for an output to a URL");
-            report.add(
+            errors.add(
                 place,
                 message,
                 "remove it, because this output publishes to an MQTT topic".to_owned(),

@@ -15,68 +15,68 @@ use crate::keys;
 use crate::settings::DeclaredSettings;
 use crate::yaml::{Value, Yaml};
 
-pub(super) fn read(spec: &Yaml, report: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/ingress`", report)?;
+pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredSettings<SessionConfig>> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/ingress`", errors)?;
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
     let role = Role::Ingress { subscriptions: Vec::new() };
-    let session = mqtt::session(&mut fields, role, report);
-    fields.finish(report);
+    let session = mqtt::session(&mut fields, role, errors);
+    fields.finish(errors);
     let protocol = session.as_ref().map_or(Protocol::V5, |(config, _)| config.broker.protocol);
     let mut subscriptions = Vec::new();
     let mut places = Vec::new();
-    for node in topics_node.and_then(|node| topic_nodes(node, report)).unwrap_or_default() {
-        if let Some(Topic { subscription, place }) = Topic::read(node, protocol, report) {
+    for node in topics_node.and_then(|node| topic_nodes(node, errors)).unwrap_or_default() {
+        if let Some(Topic { subscription, place }) = Topic::read(node, protocol, errors) {
             subscriptions.push(subscription);
             places.push(place);
         }
     }
-    check_repeats(&subscriptions, &places, report);
+    check_repeats(&subscriptions, &places, errors);
     if protocol == Protocol::V311 {
-        check_overlaps(&subscriptions, &places, report);
+        check_overlaps(&subscriptions, &places, errors);
     }
     let (mut config, files) = session?;
     config.role = Role::Ingress { subscriptions };
     Some(DeclaredSettings::new(config, spec, files))
 }
 
-fn topic_nodes<'n>(node: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n [Yaml]> {
-    let nodes = fields::items(node, report)?;
+fn topic_nodes<'n>(node: &'n Yaml, errors: &mut ErrorCollector) -> Option<&'n [Yaml]> {
+    let nodes = fields::items(node, errors)?;
     if nodes.is_empty() {
-        report.add(node.place, "an ingress needs at least one topic", None);
+        errors.add(node.place, "an ingress needs at least one topic", None);
     }
     if nodes.len() > INGRESS_TOPICS_MAX {
         let message = format!(
             "an ingress may have at most {INGRESS_TOPICS_MAX} topics, but this one has {}",
             nodes.len()
         );
-        return report.reject(node.place, message, "use wildcards, or several ingresses".to_owned());
+        return errors.reject(node.place, message, "use wildcards, or several ingresses".to_owned());
     }
     Some(nodes)
 }
 
-fn check_repeats(topics: &[Subscription], places: &[Span], report: &mut ErrorCollector) {
+fn check_repeats(topics: &[Subscription], places: &[Span], errors: &mut ErrorCollector) {
     let names: Vec<String> = topics.iter().map(Subscription::route_name).collect();
     for (index, name) in names.iter().enumerate() {
         if let Some(first) = names[..index].iter().position(|earlier| earlier == name) {
             let message = format!("`{}` appears twice with the same targets", topics[index].pattern.text);
-            report.add(places[index], message, format!("the first is in {}", report.line(places[first])));
+            errors.add(places[index], message, format!("the first is in {}", errors.line(places[first])));
         }
     }
 }
 
 /// Rejects subscriptions that overlap. A broker may deliver a record once per matching filter, and MQTT 3.1.1
 /// cannot tell the copies apart.
-fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut ErrorCollector) {
+fn check_overlaps(topics: &[Subscription], places: &[Span], errors: &mut ErrorCollector) {
     let mut filters = routes::filters(topics);
     filters.retain(|filter| !filter.pattern.is_shared());
     for (position, filter) in filters.iter().enumerate() {
         for earlier in filters[..position].iter().filter(|earlier| earlier.pattern.overlaps(filter.pattern)) {
-            let line = report.line(places[earlier.index]);
+            let line = errors.line(places[earlier.index]);
             let message = format!("`{}` overlaps `{}` in {line}", filter.pattern.text, earlier.pattern.text);
             let help = "under MQTT 3.1.1 a record that matches both may count twice; use `protocol: 5`, or \
                 add a topic filter that covers both";
-            report.add(places[filter.index], message, help.to_owned());
+            errors.add(places[filter.index], message, help.to_owned());
         }
     }
 }
@@ -87,22 +87,22 @@ struct Topic {
 }
 
 impl Topic {
-    fn read(node: &Yaml, protocol: Protocol, report: &mut ErrorCollector) -> Option<Self> {
-        let mut fields = MappingReader::new(node, "a topic", report)?;
+    fn read(node: &Yaml, protocol: Protocol, errors: &mut ErrorCollector) -> Option<Self> {
+        let mut fields = MappingReader::new(node, "a topic", errors)?;
         let topic_node = fields.required("topic", "fridge/{id}/temperature");
-        let pattern = topic_node.and_then(|node| pattern(node, report));
-        let qos = mqtt::qos(&mut fields, report);
+        let pattern = topic_node.and_then(|node| pattern(node, errors));
+        let qos = mqtt::qos(&mut fields, errors);
         let retained_words = [("taken", RetainedPolicy::Taken), ("ignored", RetainedPolicy::Ignored)];
-        let retained = fields.one_of("retained", &retained_words, report);
+        let retained = fields.one_of("retained", &retained_words, errors);
         let format =
-            fields.optional("format").map_or(Some(PayloadFormat::Raw), |node| keys::format(node, report));
-        let value_type = keys::value_type(&mut fields, format, report);
-        let targets = keys::targets(fields.optional("targets"), report);
-        let method = fields.optional("method").and_then(|node| fields::text(node, report)).map(SmolStr::from);
+            fields.optional("format").map_or(Some(PayloadFormat::Raw), |node| keys::format(node, errors));
+        let value_type = keys::value_type(&mut fields, format, errors);
+        let targets = keys::targets(fields.optional("targets"), errors);
+        let method = fields.optional("method").and_then(|node| fields::text(node, errors)).map(SmolStr::from);
         let context = IdSourceContext { pattern: pattern.as_ref(), format, protocol };
-        let id = id(&mut fields, &context, !targets.is_empty(), report);
-        let message_id = fields.optional("messageId").and_then(|node| message_id(node, &context, report));
-        fields.finish(report);
+        let id = id(&mut fields, &context, !targets.is_empty(), errors);
+        let message_id = fields.optional("messageId").and_then(|node| message_id(node, &context, errors));
+        fields.finish(errors);
         Some(Self {
             place: topic_node?.place,
             subscription: Subscription {
@@ -128,10 +128,10 @@ struct IdSourceContext<'a> {
     protocol: Protocol,
 }
 
-fn pattern(node: &Yaml, report: &mut ErrorCollector) -> Option<TopicPattern> {
-    let text = fields::text(node, report)?;
+fn pattern(node: &Yaml, errors: &mut ErrorCollector) -> Option<TopicPattern> {
+    let text = fields::text(node, errors)?;
     TopicPattern::parse(text)
-        .map_err(|error| report.add(node.place, format!("`{text}` is not a valid topic: {error}"), None))
+        .map_err(|error| errors.add(node.place, format!("`{text}` is not a valid topic: {error}"), None))
         .ok()
 }
 
@@ -139,18 +139,18 @@ fn id(
     fields: &mut MappingReader<'_>,
     context: &IdSourceContext<'_>,
     needed: bool,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> IdSource {
     if let Some(node) = fields.optional("id") {
         if node.text().is_some() {
-            let read = |pattern| id_template::read(node, pattern, context.format, report);
+            let read = |pattern| id_template::read(node, pattern, context.format, errors);
             return context.pattern.and_then(read).map_or(IdSource::None, IdSource::Template);
         }
         let written = SourceKey { what: "`id`", beside: &[] };
-        let Some((source, fields)) = source(node, &written, context, report) else {
+        let Some((source, fields)) = source(node, &written, context, errors) else {
             return IdSource::None;
         };
-        fields.finish(report);
+        fields.finish(errors);
         return source;
     }
 
@@ -175,7 +175,7 @@ fn id(
                         .to_owned()
                 }
             };
-            report.add(fields.place(), message, help);
+            errors.add(fields.place(), message, help);
             IdSource::None
         }
         _ => IdSource::None,
@@ -185,40 +185,40 @@ fn id(
 fn message_id(
     node: &Yaml,
     context: &IdSourceContext<'_>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<MessageIdSource> {
     if let Some(text) = node.text() {
         let message = format!("expected a mapping, found `{text}`");
-        return report.reject(node.place, message, format!("did you mean `{{property: {text}}}`?"));
+        return errors.reject(node.place, message, format!("did you mean `{{property: {text}}}`?"));
     }
     let written = SourceKey { what: "`messageId`", beside: &["scope", "remembered"] };
-    let (source, mut fields) = source(node, &written, context, report)?;
+    let (source, mut fields) = source(node, &written, context, errors)?;
     if let IdSource::Capture(_) = source {
         let help = "use `jsonPointer` or `property`; a capture can be the `scope`".to_owned();
-        report.add(
+        errors.add(
             node.place,
             "a capture cannot be a message id: it is the same for every message of a topic",
             help,
         );
     }
-    let scope = fields.optional("scope").map_or(Some(IdScope::Topic), |node| scope(node, context, report));
-    let count = |node| fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, report);
+    let scope = fields.optional("scope").map_or(Some(IdScope::Topic), |node| scope(node, context, errors));
+    let count = |node| fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, errors);
     let remembered = fields.optional("remembered").map_or(Some(MESSAGE_IDS_REMEMBERED), count);
-    fields.finish(report);
+    fields.finish(errors);
     Some(MessageIdSource { source, scope: scope?, remembered: remembered? })
 }
 
-fn scope(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<IdScope> {
+fn scope(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector) -> Option<IdScope> {
     if let Value::Mapping(_) = node.value {
-        let mut fields = MappingReader::new(node, "`scope`", report)?;
-        let capture = fields.required("capture", "id").and_then(|node| capture(node, context, report));
-        fields.finish(report);
+        let mut fields = MappingReader::new(node, "`scope`", errors)?;
+        let capture = fields.required("capture", "id").and_then(|node| capture(node, context, errors));
+        fields.finish(errors);
         return capture.map(IdScope::Capture);
     }
     match &node.value {
         Value::Text(text) if text == "topic" => Some(IdScope::Topic),
         Value::Text(text) if text == "ingress" => Some(IdScope::Ingress),
-        other => fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, report),
+        other => fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, errors),
     }
 }
 
@@ -234,51 +234,51 @@ fn source<'n>(
     node: &'n Yaml,
     written: &SourceKey,
     context: &IdSourceContext<'_>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<(IdSource, MappingReader<'n>)> {
-    let mut fields = MappingReader::new(node, written.what, report)?;
+    let mut fields = MappingReader::new(node, written.what, errors)?;
     let given: Vec<(&'static str, &Yaml)> = ["capture", "jsonPointer", "property"]
         .into_iter()
         .filter_map(|key| Some((key, fields.optional(key)?)))
         .collect();
     let source = match given.as_slice() {
-        [("capture", value)] => capture(value, context, report).map(IdSource::Capture),
-        [("jsonPointer", value)] => json_pointer(value, context, report).map(IdSource::JsonPointer),
-        [(_, value)] => property(value, context, report).map(IdSource::Property),
+        [("capture", value)] => capture(value, context, errors).map(IdSource::Capture),
+        [("jsonPointer", value)] => json_pointer(value, context, errors).map(IdSource::JsonPointer),
+        [(_, value)] => property(value, context, errors).map(IdSource::Property),
         _ => {
             fields.skip(written.beside);
             // A misspelt key gets only the "unknown key" error.
             if !given.is_empty() || !fields.has_others() {
                 let message =
                     format!("{} needs exactly one of `capture`, `jsonPointer` and `property`", written.what);
-                report.add(fields.place(), message, None);
+                errors.add(fields.place(), message, None);
             }
             None
         }
     };
     if source.is_none() {
         fields.skip(written.beside);
-        fields.finish(report);
+        fields.finish(errors);
         return None;
     }
     Some((source?, fields))
 }
 
-fn capture(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
-    id_template::capture(node, fields::text(node, report)?, context.pattern?, report)
+fn capture(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector) -> Option<String> {
+    id_template::capture(node, fields::text(node, errors)?, context.pattern?, errors)
 }
 
-fn json_pointer(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
+fn json_pointer(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector) -> Option<String> {
     let Some(pointer) = node.text() else {
-        return fields::expected(node.place, "a JSON pointer", &node.value, report);
+        return fields::expected(node.place, "a JSON pointer", &node.value, errors);
     };
-    id_template::json_pointer(node, pointer, context.format, report)
+    id_template::json_pointer(node, pointer, context.format, errors)
 }
 
-fn property(node: &Yaml, context: &IdSourceContext<'_>, report: &mut ErrorCollector) -> Option<String> {
-    let name = fields::text(node, report)?;
+fn property(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector) -> Option<String> {
+    let name = fields::text(node, errors)?;
     if context.protocol == Protocol::V311 {
-        return report.reject(
+        return errors.reject(
             node.place,
             "MQTT 3.1.1 has no user properties",
             "use `protocol: 5`".to_owned(),

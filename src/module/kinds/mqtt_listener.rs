@@ -20,14 +20,14 @@ use crate::settings::{DeclaredSettings, FileUse, ReferencedFile};
 use crate::users::PasswordFile;
 use crate::yaml::{Value, Yaml};
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
-    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/listener`", report) else {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCollector) {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/listener`", errors) else {
         return;
     };
     let default = ListenerConfig::default();
     let mut files = Vec::new();
     let address_node = fields.optional("address");
-    let is_anonymous = fields.optional("anonymous").and_then(|node| fields::boolean(node, report));
+    let is_anonymous = fields.optional("anonymous").and_then(|node| fields::boolean(node, errors));
     let port_node = fields.optional("port");
     let tls_node = fields.optional("tls");
     let web_socket_node = fields.optional("webSocket");
@@ -35,25 +35,25 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
     let sites_node = fields.optional("sites");
 
     let mut config = ListenerConfig {
-        address: address_node.and_then(|node| keys::ip_address(node, report)),
-        users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
-        access_file: keys::file(fields.optional("accessFile"), FileUse::Access, &mut files, report),
-        tls: tls_node.and_then(|node| read_tls(node, &mut files, report)),
+        address: address_node.and_then(|node| keys::ip_address(node, errors)),
+        users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, errors),
+        access_file: keys::file(fields.optional("accessFile"), FileUse::Access, &mut files, errors),
+        tls: tls_node.and_then(|node| read_tls(node, &mut files, errors)),
         packet_bytes_max: fields
-            .number("packetBytesMax", 1_024, PACKET_BYTES_MAX, report)
+            .number("packetBytesMax", 1_024, PACKET_BYTES_MAX, errors)
             .unwrap_or(default.packet_bytes_max),
         is_login_optional: is_anonymous == Some(true),
         session_expiry: fields
-            .duration("sessionExpiry", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report)
+            .duration("sessionExpiry", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, errors)
             .unwrap_or(default.session_expiry),
         connections_max: fields
-            .number("connectionsMax", 1, 100_000, report)
+            .number("connectionsMax", 1, 100_000, errors)
             .unwrap_or(default.connections_max),
-        queue_bytes_max: mqtt_sessions::queue_bytes_max(&mut fields, report)
+        queue_bytes_max: mqtt_sessions::queue_bytes_max(&mut fields, errors)
             .unwrap_or(default.queue_bytes_max),
         ..default
     };
-    fields.finish(report);
+    fields.finish(errors);
 
     let is_open = config.users_file.is_none() && !config.is_login_optional;
     if let Some(node) = address_node
@@ -62,7 +62,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
     {
         let help =
             "add `usersFile: users`, which `fogfun passwd --file users NAME` writes, or `anonymous: true`";
-        report.add(
+        errors.add(
             node.place,
             "every device in the network could publish and subscribe without a \
             login",
@@ -72,18 +72,18 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCo
         && is_open
         && is_anonymous == Some(false)
     {
-        report.add(node.place, "a login requires `usersFile`", "add `usersFile: users`".to_owned());
+        errors.add(node.place, "a login requires `usersFile`", "add `usersFile: users`".to_owned());
     }
 
-    read_port(port_node, tls_node, &mut config, report);
-    config.web_socket = web_socket_node.and_then(|node| mqtt_web_socket::read(node, &config, report));
-    config.sites = sites_node.and_then(|node| mqtt_sites::read(node, &config, report));
+    read_port(port_node, tls_node, &mut config, errors);
+    config.web_socket = web_socket_node.and_then(|node| mqtt_web_socket::read(node, &config, errors));
+    config.sites = sites_node.and_then(|node| mqtt_sites::read(node, &config, errors));
     config.sessions =
-        sessions_node.map(|node| mqtt_sessions::read(node, &config, report)).unwrap_or_default();
+        sessions_node.map(|node| mqtt_sessions::read(node, &config, errors)).unwrap_or_default();
 
     if let Some(first) = &module.listener {
         let help = format!("the first is in line {}", first.place(&[]).line);
-        report.add(spec.begin(), "a module may have only one listener", help);
+        errors.add(spec.begin(), "a module may have only one listener", help);
     } else {
         module.listener = Some(DeclaredSettings::new(config, spec, files));
     }
@@ -94,18 +94,18 @@ fn read_port(
     node: Option<&Yaml>,
     tls_node: Option<&Yaml>,
     config: &mut ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     if let Some(node) = node.filter(|node| node.text() == Some("off")) {
         if let Some(tls) = &config.tls {
             config.port = tls.port;
         } else if tls_node.is_none() {
             let help = "add `tls: {certificateFile: server.pem, keyFile: server.key}`".to_owned();
-            report.add(node.place, "with `port: off` and without `tls`, the listener has no port", help);
+            errors.add(node.place, "with `port: off` and without `tls`, the listener has no port", help);
         }
         return;
     }
-    if let Some(port) = node.and_then(|node| fields::number(node, 1, u16::MAX, report)) {
+    if let Some(port) = node.and_then(|node| fields::number(node, 1, u16::MAX, errors)) {
         config.port = port;
     }
     if let Some(tls_node) = tls_node
@@ -113,34 +113,34 @@ fn read_port(
     {
         let message = format!("the listener uses port {} both with and without TLS", config.port);
         let help = "give one of them another `port`, or write `port: off` to have only TLS".to_owned();
-        report.add(tls_node.begin(), message, help);
+        errors.add(tls_node.begin(), message, help);
     }
 }
 
-fn read_tls(node: &Yaml, files: &mut Vec<ReferencedFile>, report: &mut ErrorCollector) -> Option<TlsConfig> {
-    let mut fields = MappingReader::new(node, "`tls`", report)?;
-    let port = fields.number("port", 1, u16::MAX, report).unwrap_or(TLS_PORT);
+fn read_tls(node: &Yaml, files: &mut Vec<ReferencedFile>, errors: &mut ErrorCollector) -> Option<TlsConfig> {
+    let mut fields = MappingReader::new(node, "`tls`", errors)?;
+    let port = fields.number("port", 1, u16::MAX, errors).unwrap_or(TLS_PORT);
     let certificate = fields.required("certificateFile", "server.pem");
-    let certificate_file = keys::file(certificate, FileUse::ServerCertificate, files, report);
-    let key_file = keys::file(fields.required("keyFile", "server.key"), FileUse::ServerKey, files, report);
-    fields.finish(report);
+    let certificate_file = keys::file(certificate, FileUse::ServerCertificate, files, errors);
+    let key_file = keys::file(fields.required("keyFile", "server.key"), FileUse::ServerKey, files, errors);
+    fields.finish(errors);
     Some(TlsConfig { port, certificate_file: certificate_file?, key_file: key_file? })
 }
 
-fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, report: &mut ErrorCollector) {
+fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, errors: &mut ErrorCollector) {
     let path = file.path.display();
     match PasswordFile::read(bytes) {
-        Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
+        Err(error) => errors.add(file.place, format!("`{path}`: {error}"), None),
         Ok(users) if users.is_empty() => {
             let help = format!("`fogfun passwd --file {path} NAME` adds one");
-            report.warn(file.place, format!("`{path}` has no user"), help);
+            errors.warn(file.place, format!("`{path}` has no user"), help);
         }
         Ok(users) => {
             if let Some(sites) = &config.sites {
                 let names = users.names();
                 if !names.iter().any(|user| sites.includes(user)) {
                     let help = "check `users` and `except` under `sites`".to_owned();
-                    report.warn(file.place, format!("no user of `{path}` is a site"), help);
+                    errors.warn(file.place, format!("no user of `{path}` is a site"), help);
                 }
                 for name in &sites.except {
                     if !names.iter().any(|user| SiteUsersDeclaration::fits(name, user)) {
@@ -151,7 +151,7 @@ fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, rep
                         let help = "correct the name, because every user that is not listed there is a \
                             site"
                             .to_owned();
-                        report.warn(file.place, message, help);
+                        errors.warn(file.place, message, help);
                     }
                 }
             }
@@ -163,7 +163,7 @@ fn check_users(file: &ReferencedFile, bytes: &[u8], config: &ListenerConfig, rep
                     "correct the name, because a session loses its queue when its user changes; or else \
                      `fogfun passwd --file {path} {user}` adds it"
                 );
-                report.warn(file.place, message, help);
+                errors.warn(file.place, message, help);
             }
         }
     }
@@ -173,18 +173,18 @@ fn check_access_list(
     file: &ReferencedFile,
     bytes: &[u8],
     config: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let path = file.path.display();
     match AccessList::read(bytes) {
-        Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
+        Err(error) => errors.add(file.place, format!("`{path}`: {error}"), None),
         Ok(list) if list.lacks_users_file(config) => {
             let message = format!("`{path}` has rules for users, but the listener does not check logins");
-            report.add(file.place, message, "add `usersFile: users`".to_owned());
+            errors.add(file.place, message, "add `usersFile: users`".to_owned());
         }
         Ok(list) if list == AccessList::default() => {
             let help = "add rules such as `user lamp` and `topic readwrite lamp/#`".to_owned();
-            report.warn(file.place, format!("`{path}` has no rule, so it forbids every topic"), help);
+            errors.warn(file.place, format!("`{path}` has no rule, so it forbids every topic"), help);
         }
         Ok(_) => {}
     }
@@ -196,29 +196,29 @@ impl Specification {
     pub(crate) fn check_files_of_listener(
         &self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-        report: &mut ErrorCollector,
+        errors: &mut ErrorCollector,
     ) {
         let Some(listener) = &self.listener else { return };
         for file in &listener.files {
-            let Some(bytes) = file.read(read, report) else { continue };
+            let Some(bytes) = file.read(read, errors) else { continue };
             match file.used_as {
-                FileUse::Users => check_users(file, &bytes, listener, report),
-                FileUse::Access => check_access_list(file, &bytes, listener, report),
-                _ => file.check_pem(&bytes, report),
+                FileUse::Users => check_users(file, &bytes, listener, errors),
+                FileUse::Access => check_access_list(file, &bytes, listener, errors),
+                _ => file.check_pem(&bytes, errors),
             }
         }
     }
 
     /// Moves the ingresses and egresses with `address: listener` from `at_brokers` to `at_listener`. Adds a
     /// default listener if one is needed and the module declares none.
-    pub(crate) fn gather_at_listener(&mut self, report: &mut ErrorCollector) {
+    pub(crate) fn gather_at_listener(&mut self, errors: &mut ErrorCollector) {
         self.at_listener = self.at_brokers.extract_if(.., |session| session.broker.is_listener()).collect();
         for session in &self.at_listener {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             for (subscription, node) in subscriptions.iter().zip(session.spec.items_of("topics")) {
                 if subscription.pattern.is_shared() {
                     let help = "leave `$share/group/` out: one node serves each ingress".to_owned();
-                    report.add(
+                    errors.add(
                         node.find("topic").unwrap_or(node).place,
                         "the listener does not support shared subscriptions",
                         help,
@@ -244,13 +244,13 @@ impl Specification {
         let ports = listener.ports();
         if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&at.port())) {
             let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());
-            report.add(http.place(&["port"]), message, None);
+            errors.add(http.place(&["port"]), message, None);
         }
     }
 
     /// Gives the listener a quarter of the workers' memory, and half of the database's space for queues and
     /// retained values.
-    pub(crate) fn fit_listener(&mut self, board: &BoardProfile, report: &mut ErrorCollector) {
+    pub(crate) fn fit_listener(&mut self, board: &BoardProfile, errors: &mut ErrorCollector) {
         let Some(listener) = &mut self.listener else { return };
         let place = listener.place(&["packetBytesMax"]);
         let has_own_limit = listener.explicit("connectionsMax").is_some();
@@ -267,7 +267,7 @@ impl Specification {
         if bytes_max < config.packet_bytes_max {
             let message = format!("the listener's memory has room for packets of at most {bytes_max} bytes");
             let help = "lower `packetBytesMax`, or raise `memory_bytes` in the board file".to_owned();
-            report.add(place, message, help);
+            errors.add(place, message, help);
         }
         for session in
             self.at_listener.iter_mut().filter(|session| session.explicit("packetBytesMax").is_none())

@@ -16,14 +16,14 @@ use crate::settings::DeclaredSettings;
 use crate::yaml::{MappingEntry, Value, Yaml};
 
 /// Checks a broker document's `oneSession`, and rejects session keys such as `keepAlive` without it.
-pub(super) fn check(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) {
-    let has_one = fields.optional(KEY).map_or(Some(false), |node| fields::boolean(node, report));
+pub(super) fn check(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) {
+    let has_one = fields.optional(KEY).map_or(Some(false), |node| fields::boolean(node, errors));
     for key in SESSION_KEYS {
         if let Some(node) = fields.optional(key)
             && has_one == Some(false)
         {
             let help = format!("add `{KEY}: true`, or move `{key}` to an ingress or egress");
-            report.add(
+            errors.add(
                 node.place,
                 format!(
                     "a broker document can set `{key}` only if all its ingresses and \
@@ -59,22 +59,22 @@ fn give_to_first(kind: &str, keys: &[&str], broker: &Yaml, documents: &mut [Yaml
 
 impl Specification {
     /// Makes the ingresses and egresses of each broker with `oneSession: true` share one MQTT session.
-    pub(crate) fn share_sessions(&mut self, documents: &[Yaml], report: &mut ErrorCollector) {
+    pub(crate) fn share_sessions(&mut self, documents: &[Yaml], errors: &mut ErrorCollector) {
         for broker in with_one_session(documents) {
             let uses = |session: &&DeclaredSettings<SessionConfig>| is_at(&session.spec, broker);
             let Some(first) = self.at_brokers.iter().find(uses).filter(|it| !it.broker.is_listener()) else {
                 continue;
             };
             if self.at_brokers.iter().filter(uses).all(|session| session.is_egress()) {
-                self.at_brokers.extend(ingress_without_topics(broker, first, report));
+                self.at_brokers.extend(ingress_without_topics(broker, first, errors));
             }
 
             let party: Vec<_> = self.at_brokers.iter().filter(uses).cloned().collect();
             let Some(owner) = party.iter().find(|session| !session.is_egress()) else { continue };
             for member in party.iter().filter(|member| member.name != owner.name) {
-                check_member(member, owner, report);
+                check_member(member, owner, errors);
             }
-            check_topics(&party, report);
+            check_topics(&party, errors);
 
             let shared = SharedSessionMembership {
                 owner: owner.name.clone(),
@@ -127,7 +127,7 @@ pub(super) fn is_at(spec: &Yaml, broker: &Yaml) -> bool {
 fn ingress_without_topics(
     broker: &Yaml,
     egress: &SessionConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<SessionConfig>> {
     let place = broker.find(KEY)?.place;
     let entry = |key, text| text_entry(key, text, place);
@@ -136,15 +136,15 @@ fn ingress_without_topics(
     entries.push(entry("id", format!("{}/{}", egress.name.namespace(), name.unwrap_or("mqtt"))));
     entries.extend(name.map(|name| entry("broker", name.to_owned())));
     let spec = Yaml { place: broker.place, value: Value::Mapping(entries) };
-    let mut fields = MappingReader::new(&spec, "`spec` of `fogfun.mqtt.v1/broker`", report)?;
-    let (config, files) = mqtt::session(&mut fields, Role::Ingress { subscriptions: Vec::new() }, report)?;
+    let mut fields = MappingReader::new(&spec, "`spec` of `fogfun.mqtt.v1/broker`", errors)?;
+    let (config, files) = mqtt::session(&mut fields, Role::Ingress { subscriptions: Vec::new() }, errors)?;
     Some(DeclaredSettings::new(config, &spec, files))
 }
 
 fn check_member(
     member: &DeclaredSettings<SessionConfig>,
     owner: &DeclaredSettings<SessionConfig>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let shares = format!("`{}` shares the session of `{}`", member.name, owner.name);
     let login = |session: &DeclaredSettings<SessionConfig>| {
@@ -152,19 +152,19 @@ fn check_member(
     };
     if login(member) != login(owner) {
         let help = "write the protocol, the login and the files for TLS only in the broker's document";
-        report.add(member.place(&["id"]), format!("{shares}, but connects differently"), help.to_owned());
+        errors.add(member.place(&["id"]), format!("{shares}, but connects differently"), help.to_owned());
     }
     for key in SESSION_KEYS {
         if let Some(node) = member.explicit(key) {
             let help = "move it to the broker's document".to_owned();
-            report.warn(node.place, format!("{shares}, so its `{key}` has no effect"), help);
+            errors.warn(node.place, format!("{shares}, so its `{key}` has no effect"), help);
         }
     }
 }
 
 /// Rejects overlapping topics of ingresses that share a session. A broker may send one copy of a record or
 /// several, so the node could not tell which ingresses a copy is for.
-fn check_topics(party: &[DeclaredSettings<SessionConfig>], report: &mut ErrorCollector) {
+fn check_topics(party: &[DeclaredSettings<SessionConfig>], errors: &mut ErrorCollector) {
     for (index, ingress) in party.iter().enumerate() {
         for (topic, node) in ingress.subscriptions().iter().zip(ingress.spec.items_of("topics")) {
             let overlaps = |other: &&DeclaredSettings<SessionConfig>| {
@@ -176,7 +176,7 @@ fn check_topics(party: &[DeclaredSettings<SessionConfig>], report: &mut ErrorCol
                     other.name
                 );
                 let help = "put both topics into one ingress".to_owned();
-                report.add(node.find("topic").unwrap_or(node).place, message, help);
+                errors.add(node.find("topic").unwrap_or(node).place, message, help);
             }
         }
     }

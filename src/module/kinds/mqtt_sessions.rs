@@ -18,13 +18,13 @@ use crate::yaml::Yaml;
 pub(super) fn read(
     node: &Yaml,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Vec<Arc<DeclaredSession>> {
     let is_site = |session: &DeclaredSession| {
         let site = listener.sites.as_ref().zip(session.user.as_ref());
         site.is_some_and(|(sites, user)| sites.session(&session.client_id, user).is_some())
     };
-    let sessions = read_list(node, SessionListOwner::User, listener, report).into_iter();
+    let sessions = read_list(node, SessionListOwner::User, listener, errors).into_iter();
     sessions.map(|session| Arc::new(DeclaredSession { is_site: is_site(&session), ..session })).collect()
 }
 
@@ -41,78 +41,78 @@ pub(super) fn read_list(
     node: &Yaml,
     owner: SessionListOwner,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Vec<DeclaredSession> {
-    let nodes = fields::items(node, report).unwrap_or_default();
+    let nodes = fields::items(node, errors).unwrap_or_default();
     if nodes.len() > DECLARED_SESSIONS_MAX {
         let message = format!("a listener may list at most {DECLARED_SESSIONS_MAX} sessions");
-        report.add(node.place, message, "declare them with one pattern under `sites`".to_owned());
+        errors.add(node.place, message, "declare them with one pattern under `sites`".to_owned());
         return Vec::new();
     }
     let mut sessions = Vec::<(DeclaredSession, Span)>::new();
     for node in nodes {
-        let Some(session) = read_session(node, owner, listener, report) else { continue };
+        let Some(session) = read_session(node, owner, listener, errors) else { continue };
         if let Some((_, first)) = sessions.iter().find(|(other, _)| other.client_id == session.client_id) {
-            twice(node.begin(), "the client id", &session.client_id, *first, report);
+            twice(node.begin(), "the client id", &session.client_id, *first, errors);
         }
         sessions.push((session, node.begin()));
     }
     sessions.into_iter().map(|(session, _)| session).collect()
 }
 
-pub(super) fn queue_bytes_max(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Option<u64> {
-    fields.number("queueBytesMax", 4_096, 1 << 40, report)
+pub(super) fn queue_bytes_max(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -> Option<u64> {
+    fields.number("queueBytesMax", 4_096, 1 << 40, errors)
 }
 
 fn read_session(
     node: &Yaml,
     owner: SessionListOwner,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSession> {
-    let mut fields = MappingReader::new(node, "a session", report)?;
+    let mut fields = MappingReader::new(node, "a session", errors)?;
     let (client_id, user) = match owner {
         SessionListOwner::User => {
             let node = fields.required("clientId", "north-shop-hub");
-            (node.and_then(|node| client_id(node, report)), user(&mut fields, listener, report))
+            (node.and_then(|node| client_id(node, errors)), user(&mut fields, listener, errors))
         }
         SessionListOwner::Sites => {
             let node = fields.required("clientId", "\"%u-shop-hub\"");
-            (node.and_then(|node| client_id_of_sites(node, report)), None)
+            (node.and_then(|node| client_id_of_sites(node, errors)), None)
         }
     };
-    let topics = fields.optional("topics").and_then(|node| fields::items(node, report)).unwrap_or_default();
+    let topics = fields.optional("topics").and_then(|node| fields::items(node, errors)).unwrap_or_default();
     if let SessionListOwner::Sites = owner {
         for node in topics.iter().chain(node.find("clientId")) {
             if node.text().is_some_and(|text| text.replace(SiteUsersDeclaration::USER, "").contains('%')) {
                 let help = "write `%u` for the site's user".to_owned();
-                report.warn(node.place, "only `%u` is replaced, so this `%` stays as it is", help);
+                errors.warn(node.place, "only `%u` is replaced, so this `%` stays as it is", help);
             }
         }
     }
-    let topics = topics.iter().filter_map(|node| topic(node, report)).collect();
-    let queue_bytes_max = queue_bytes_max(&mut fields, report).unwrap_or(listener.queue_bytes_max);
+    let topics = topics.iter().filter_map(|node| topic(node, errors)).collect();
+    let queue_bytes_max = queue_bytes_max(&mut fields, errors).unwrap_or(listener.queue_bytes_max);
     // QoS 0 is not allowed, because no record would be queued for an offline client.
     let levels = [("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
-    let qos_max = fields.one_of("qos", &levels, report).unwrap_or(Qos::ExactlyOnce);
-    fields.finish(report);
+    let qos_max = fields.one_of("qos", &levels, errors).unwrap_or(Qos::ExactlyOnce);
+    fields.finish(errors);
     Some(DeclaredSession { client_id: client_id?, user, topics, qos_max, queue_bytes_max, is_site: false })
 }
 
-fn client_id(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn client_id(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     if text.len() > CLIENT_ID_BYTES_MAX {
         let message = format!("the listener accepts client ids of at most {CLIENT_ID_BYTES_MAX} bytes");
-        return report.reject(node.place, message, None);
+        return errors.reject(node.place, message, None);
     }
     Some(text.to_owned())
 }
 
-fn client_id_of_sites(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = client_id(node, report)?;
+fn client_id_of_sites(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = client_id(node, errors)?;
     if !text.contains(SiteUsersDeclaration::USER) {
         let help = "write `%u` for the site's user, as in `\"%u-shop-hub\"`".to_owned();
-        return report.reject(node.place, format!("all sites would have the client id `{text}`"), help);
+        return errors.reject(node.place, format!("all sites would have the client id `{text}`"), help);
     }
     Some(text)
 }
@@ -120,29 +120,29 @@ fn client_id_of_sites(node: &Yaml, report: &mut ErrorCollector) -> Option<String
 fn user(
     fields: &mut MappingReader<'_>,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<String> {
     let has_users = listener.users_file.is_some();
     let needs_login = has_users && !listener.is_login_optional;
     let node = if needs_login { fields.required("user", "north") } else { fields.optional("user") }?;
     if !has_users {
         let help = "add `usersFile: users`, or leave `user` out".to_owned();
-        return report.reject(
+        return errors.reject(
             node.place,
             "the session has a user, but the listener does not check \
             logins",
             help,
         );
     }
-    fields::text(node, report).map(str::to_owned)
+    fields::text(node, errors).map(str::to_owned)
 }
 
-fn topic(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn topic(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     // Refuse a capture such as `{id}`: it is a valid filter, but would match only that literal text.
     if !is_filter(text) || text.starts_with('$') || text.contains(['{', '}']) {
         let help = "write `+` for one level and `#` for all the rest, as in `to/north/#`".to_owned();
-        return report.reject(node.place, format!("a session cannot have the topic `{text}`"), help);
+        return errors.reject(node.place, format!("a session cannot have the topic `{text}`"), help);
     }
     Some(text.to_owned())
 }

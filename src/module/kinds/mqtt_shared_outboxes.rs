@@ -88,11 +88,11 @@ impl Specification {
 fn outbox_at(
     broker: &Yaml,
     name: &TypeName,
-    mut report: ErrorCollector,
+    mut errors: ErrorCollector,
 ) -> Option<DeclaredSettings<SessionConfig>> {
     let mut entries = mqtt_broker::keys_of(broker);
     entries.push(text_entry("id", name.to_string(), broker.begin()));
-    mqtt_egress::read(&Yaml { place: broker.place, value: Value::Mapping(entries) }, &mut report)
+    mqtt_egress::read(&Yaml { place: broker.place, value: Value::Mapping(entries) }, &mut errors)
 }
 
 /// Whether an egress has a `rate`, a login or a session key, which only a session of its own can honour.

@@ -19,18 +19,18 @@ use crate::yaml::{Value, Yaml};
 pub(super) fn read(
     node: &Yaml,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<SiteUsersDeclaration> {
-    let mut fields = MappingReader::new(node, "`sites`", report)?;
-    let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, report));
-    let except = fields.optional("except").map(|node| names(node, report)).unwrap_or_default();
-    let away_max = fields.duration("awayMax", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report);
+    let mut fields = MappingReader::new(node, "`sites`", errors)?;
+    let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, errors));
+    let except = fields.optional("except").map(|node| names(node, errors)).unwrap_or_default();
+    let away_max = fields.duration("awayMax", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, errors);
     let list = fields.required("sessions", "[{clientId: \"%u-shop-hub\", topics: [\"to/%u/#\"]}]");
-    fields.finish(report);
+    fields.finish(errors);
 
     if listener.users_file.is_none() {
         let help = "add `usersFile: users`".to_owned();
-        report.add(
+        errors.add(
             node.begin(),
             "each site is identified by its user, but the listener does not check \
             logins",
@@ -39,7 +39,7 @@ pub(super) fn read(
     }
     if listener.access_file.is_none() {
         let help = "add `accessFile: access`, with lines such as `pattern write from/%u/#` and `pattern read to/%u/#`";
-        report.warn(node.begin(), "each site may read and write the topics of all others", help.to_owned());
+        errors.warn(node.begin(), "each site may read and write the topics of all others", help.to_owned());
     }
     if listener.packet_bytes_max < SiteReport::PACKET_BYTES_MAX {
         let message = format!(
@@ -47,26 +47,26 @@ pub(super) fn read(
             limit",
             SiteReport::PACKET_BYTES_MAX
         );
-        report.add(node.begin(), message, "raise `packetBytesMax`".to_owned());
+        errors.add(node.begin(), message, "raise `packetBytesMax`".to_owned());
     }
 
     let list = list?;
     if matches!(&list.value, Value::Sequence(items) if items.is_empty()) {
         let help = "add one, such as `{clientId: \"%u-shop-hub\"}`".to_owned();
-        return report.reject(list.place, "a site needs a session", help);
+        return errors.reject(list.place, "a site needs a session", help);
     }
-    let sessions = mqtt_sessions::read_list(list, SessionListOwner::Sites, listener, report);
+    let sessions = mqtt_sessions::read_list(list, SessionListOwner::Sites, listener, errors);
     Some(SiteUsersDeclaration { users, except, sessions, away_max: away_max.unwrap_or(AWAY_MAX) })
 }
 
 /// Reads one name, or a list of names.
-fn names(node: &Yaml, report: &mut ErrorCollector) -> Vec<String> {
+fn names(node: &Yaml, errors: &mut ErrorCollector) -> Vec<String> {
     let nodes = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     let name = |node: &Yaml| {
-        let text = fields::text(node, report)?;
+        let text = fields::text(node, errors)?;
         if text.matches('*').count() > 1 {
             let help = "write a list, as in `[\"shop-*\", \"*-depot\"]`".to_owned();
-            return report.reject(node.place, "a name may have only one `*`", help);
+            return errors.reject(node.place, "a name may have only one `*`", help);
         }
         Some(text.to_owned())
     };
@@ -84,13 +84,13 @@ impl Specification {
     /// Returns the warning that no result can reach a site. `topics` has the topic templates that only the
     /// program knows, as (egress id, template).
     pub fn warning_of_unreached_sites(&self, topics: &[(String, String)]) -> Option<LoadError> {
-        let mut report = ErrorCollector::new(Arc::clone(&self.source));
-        self.check_results_for_sites(topics, &mut report);
-        report.take_warnings().pop()
+        let mut errors = ErrorCollector::new(Arc::clone(&self.source));
+        self.check_results_for_sites(topics, &mut errors);
+        errors.take_warnings().pop()
     }
 
     /// Warns if the listener has egresses, but no topic filter of the sites' queues can match their results.
-    pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], report: &mut ErrorCollector) {
+    pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], errors: &mut ErrorCollector) {
         let Some(listener) = &self.listener else { return };
         let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else { return };
         let mut has_egress = false;
@@ -110,7 +110,7 @@ impl Specification {
         if has_egress && !only_send {
             let help = "make a session's `topics` match the topic of an egress or `Output`, as `to/%u/#` \
                         matches `to/{id}/set`. Write `[]` if the sites only send";
-            report.warn(
+            errors.warn(
                 node.begin(),
                 "no egress publishes to a topic that is queued for the sites",
                 help.to_owned(),
@@ -120,11 +120,11 @@ impl Specification {
 
     /// For each broker with `report: true`, marks its sessions as connected to a hub, and chooses the first
     /// one to carry this site's status reports.
-    pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], report: &mut ErrorCollector) {
+    pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], errors: &mut ErrorCollector) {
         let brokers = documents.iter().filter(|document| mqtt_broker::kind_of(document) == mqtt_broker::KIND);
         for broker in brokers.filter_map(|document| document.find("spec")) {
             let Some(node) = broker.find("report").filter(|node| node.value != Value::Null) else { continue };
-            if fields::boolean(node, report) != Some(true) {
+            if fields::boolean(node, errors) != Some(true) {
                 continue;
             }
             for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
@@ -134,11 +134,11 @@ impl Specification {
             match first.map(|session| (session.name.clone(), session.broker.protocol)) {
                 Some((name, Protocol::V5)) => self.reporters.push(name),
                 Some((_, Protocol::V311)) => {
-                    report.add(node.place, "a report needs MQTT 5", "leave `protocol` out".to_owned());
+                    errors.add(node.place, "a report needs MQTT 5", "leave `protocol` out".to_owned());
                 }
                 None => {
                     let help = "give an ingress or egress this `broker`".to_owned();
-                    report.warn(
+                    errors.warn(
                         node.place,
                         "the site cannot send reports, because no ingress or egress uses \
                         this broker",

@@ -10,27 +10,27 @@ use crate::yaml::{Value, Yaml};
 pub(super) fn read(
     node: &Yaml,
     listener: &ListenerConfig,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<WebSocketConfig> {
     if !matches!(node.value, Value::Mapping(_)) {
-        return fields::boolean(node, report)?.then(WebSocketConfig::default);
+        return fields::boolean(node, errors)?.then(WebSocketConfig::default);
     }
-    let mut fields = MappingReader::new(node, "`webSocket`", report)?;
+    let mut fields = MappingReader::new(node, "`webSocket`", errors)?;
     // The listener's own ports accept WebSocket anyway.
-    let port = fields.number("port", 1, u16::MAX, report).filter(|port| !listener.ports().contains(port));
-    let origins = fields.optional("origins").and_then(|node| fields::items(node, report)).unwrap_or_default();
-    let origins = origins.iter().filter_map(|node| origin(node, report)).collect();
-    fields.finish(report);
+    let port = fields.number("port", 1, u16::MAX, errors).filter(|port| !listener.ports().contains(port));
+    let origins = fields.optional("origins").and_then(|node| fields::items(node, errors)).unwrap_or_default();
+    let origins = origins.iter().filter_map(|node| origin(node, errors)).collect();
+    fields.finish(errors);
     Some(WebSocketConfig { port, origins })
 }
 
 /// Refuses the origin `null`, which any web page can have.
-fn origin(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let text = fields::text(node, report)?;
+fn origin(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let text = fields::text(node, errors)?;
     let is_origin = text.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*', ',', ' ']));
     if !is_origin {
         let help = "write a page's scheme, host and port, without a path or a wildcard: `http://pi:8080`";
-        return report.reject(node.place, format!("`{text}` is not the origin of one site"), help.to_owned());
+        return errors.reject(node.place, format!("`{text}` is not the origin of one site"), help.to_owned());
     }
     Some(text.to_owned())
 }

@@ -10,56 +10,56 @@ use crate::fields::{self, MappingReader};
 use crate::settings::DeclaredSettings;
 use crate::yaml::Yaml;
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
-    let Some(rename) = read_names(spec, report) else { return };
+pub(super) fn read(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCollector) {
+    let Some(rename) = read_names(spec, errors) else { return };
     let rename = DeclaredSettings::new(rename, spec, Vec::new());
     let place = rename.place(&["formerly"]);
     if rename.former() == rename.present() {
         let help = "write the name that the previous version used".to_owned();
-        report.add(place, "the former name is the same as the new one", help);
+        errors.add(place, "the former name is the same as the new one", help);
     }
     for earlier in &module.renames {
         let first = earlier.place(&["formerly"]);
         if earlier.former() == rename.former() {
             let name = rename.name.as_ref().unwrap_or(&rename.function_type);
-            twice(place, "the former name", name, first, report);
+            twice(place, "the former name", name, first, errors);
         } else if earlier.retires(rename.present()) || rename.retires(earlier.present()) {
-            let message = format!("this rename and the one in {} form a chain", report.line(first));
+            let message = format!("this rename and the one in {} form a chain", errors.line(first));
             let help = "write the current names for `function` and `state` in both, or remove the rename \
                 that you want to undo";
-            report.add(place, message, help.to_owned());
+            errors.add(place, message, help.to_owned());
         }
     }
     module.renames.push(rename);
 }
 
-fn read_names(spec: &Yaml, report: &mut ErrorCollector) -> Option<Rename> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.state.v1/rename`", report)?;
+fn read_names(spec: &Yaml, errors: &mut ErrorCollector) -> Option<Rename> {
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.state.v1/rename`", errors)?;
     let function = fields.required("function", "home/energy");
     let state = fields.optional("state");
     let formerly = fields.required("formerly", "home/meter");
-    fields.finish(report);
-    let function = function_type(function?, report)?;
+    fields.finish(errors);
+    let function = function_type(function?, errors)?;
     let Some(state) = state else {
-        return Some(Rename { function_type: function_type(formerly?, report)?, name: None, to: function });
+        return Some(Rename { function_type: function_type(formerly?, errors)?, name: None, to: function });
     };
-    let to = state_name(state, report)?;
-    Some(Rename { function_type: function, name: Some(state_name(formerly?, report)?), to })
+    let to = state_name(state, errors)?;
+    Some(Rename { function_type: function, name: Some(state_name(formerly?, errors)?), to })
 }
 
-fn function_type(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let name = fields::type_name(node, report)?;
+fn function_type(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let name = fields::type_name(node, errors)?;
     if name.namespace() == RESERVED_NAMESPACE {
-        report.add(node.place, format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"), None);
+        errors.add(node.place, format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"), None);
         return None;
     }
     Some(name.to_string())
 }
 
-fn state_name(node: &Yaml, report: &mut ErrorCollector) -> Option<String> {
-    let name = fields::text(node, report)?;
+fn state_name(node: &Yaml, errors: &mut ErrorCollector) -> Option<String> {
+    let name = fields::text(node, errors)?;
     if name.len() > STATE_NAME_BYTES_MAX {
-        report.add(node.place, format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"), None);
+        errors.add(node.place, format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"), None);
         return None;
     }
     Some(name.to_owned())

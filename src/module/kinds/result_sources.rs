@@ -8,9 +8,9 @@ use crate::fields::{self, MappingReader};
 use crate::settings::DeclaredSettings;
 
 /// Checks the two keys in the document of an egress, and returns the `sourceTopic`.
-pub(super) fn read(fields: &mut MappingReader<'_>, report: &mut ErrorCollector) -> Option<String> {
-    fields.one_of(SOURCE, &WORDS, report);
-    fields::text(fields.optional(SOURCE_TOPIC)?, report).map(str::to_owned)
+pub(super) fn read(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -> Option<String> {
+    fields.one_of(SOURCE, &WORDS, errors);
+    fields::text(fields.optional(SOURCE_TOPIC)?, errors).map(str::to_owned)
 }
 
 /// Returns a module's text as an older version has it, whose wiring lacks the two keys. The boards of a

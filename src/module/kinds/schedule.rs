@@ -25,45 +25,45 @@ use crate::yaml::Yaml;
 pub(super) fn read(
     spec: &Yaml,
     time: &TimeSettings,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<SchedulesConfig>> {
-    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.schedule.v1/ingress`", report)?;
-    let name = fields.required("id", "home/clock").and_then(|node| fields::type_name(node, report));
+    let mut fields = MappingReader::new(spec, "`spec` of `fogfun.schedule.v1/ingress`", errors)?;
+    let name = fields.required("id", "home/clock").and_then(|node| fields::type_name(node, errors));
     let zone = match fields.optional("timeZone") {
-        Some(node) => read_zone(node, report),
+        Some(node) => read_zone(node, errors),
         None if time.has_own_zone => Some(time.zone.clone()),
-        None => read_system_zone(spec, report),
+        None => read_system_zone(spec, errors),
     };
     let trusts = [
         ("auto", ClockTrust::Auto),
         ("synchronised", ClockTrust::Synchronised),
         ("trusted", ClockTrust::Always),
     ];
-    let trust = fields.one_of("clock", &trusts, report).unwrap_or(ClockTrust::Auto);
+    let trust = fields.one_of("clock", &trusts, errors).unwrap_or(ClockTrust::Auto);
     let degrees = [("latitude", 90.0), ("longitude", 180.0)];
-    let degrees = degrees.map(|(key, most)| Some(read_degrees(fields.optional(key)?, most, report)));
+    let degrees = degrees.map(|(key, most)| Some(read_degrees(fields.optional(key)?, most, errors)));
     let location = degrees[0].zip(degrees[1]).map(|(latitude, longitude)| Location { latitude, longitude });
     let list = fields.required("schedules", "[{cron: '0 0 * * *', targets: [home/plug], ids: all}]");
-    fields.finish(report);
+    fields.finish(errors);
 
-    let nodes = fields::items(list?, report)?;
+    let nodes = fields::items(list?, errors)?;
     if !(1..=SCHEDULES_MAX).contains(&nodes.len()) {
         let message = format!("expected 1 to {SCHEDULES_MAX} schedules, found {}", nodes.len());
-        return report.reject(list?.place, message, None);
+        return errors.reject(list?.place, message, None);
     }
 
     let mut schedules = Vec::<Schedule>::new();
     for node in nodes {
-        let Some(schedule) = read_schedule(node, location, report) else { continue };
+        let Some(schedule) = read_schedule(node, location, errors) else { continue };
         let mut alike = schedules.iter().filter(|earlier| earlier.number == schedule.number);
         if alike.any(|earlier| earlier.targets.iter().any(|target| schedule.targets.contains(target))) {
             let help = "remove it, or give it a `name`".to_owned();
-            report.add(node.begin(), format!("the schedule `{}` is declared twice", schedule.name), help);
+            errors.add(node.begin(), format!("the schedule `{}` is declared twice", schedule.name), help);
         } else if let Some(zone) = &zone
             && !matches!(schedule.rule, ScheduleRule::Start)
             && schedule.rule.next(EARLIEST_MS, zone).is_none()
         {
-            report.add(
+            errors.add(
                 node.begin(),
                 format!("the schedule `{}` never fires, because its time does not exist", schedule.name),
                 None,
@@ -83,7 +83,7 @@ pub(super) fn read(
 pub(crate) fn read_zone_file(
     declared: &mut DeclaredSettings<dyn ConnectorConfig>,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let Some(mut config) = (&*declared.config as &dyn Any).downcast_ref::<SchedulesConfig>().cloned() else {
         return;
@@ -92,40 +92,40 @@ pub(crate) fn read_zone_file(
         config.zone.file.clone().map(|path| read(&path).is_ok_and(|file| config.zone.load(&file)));
     if is_loaded == Some(false) && config.zone.name().is_none() {
         let help = "add `timeZone: Europe/Berlin`, or `timeZone: UTC`".to_owned();
-        report.warn(declared.place(&["id"]), "this system has no time zone, so schedules use UTC", help);
+        errors.warn(declared.place(&["id"]), "this system has no time zone, so schedules use UTC", help);
     }
-    schedule_place::check(&config, declared, report);
+    schedule_place::check(&config, declared, errors);
     declared.config = Arc::new(config);
 }
 
-fn read_degrees(node: &Yaml, most: f64, report: &mut ErrorCollector) -> f64 {
+fn read_degrees(node: &Yaml, most: f64, errors: &mut ErrorCollector) -> f64 {
     let degrees = node.text().and_then(|text| text.parse::<f64>().ok()).filter(|number| number.abs() <= most);
     let wanted = || format!("degrees from -{most} to {most}, such as 52.52");
-    degrees.or_else(|| fields::expected(node.place, &wanted(), &node.value, report)).unwrap_or_default()
+    degrees.or_else(|| fields::expected(node.place, &wanted(), &node.value, errors)).unwrap_or_default()
 }
 
-fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut ErrorCollector) -> Option<Schedule> {
-    let mut fields = MappingReader::new(node, "a schedule", report)?;
-    let name = fields.optional("name").and_then(|node| fields::text(node, report));
+fn read_schedule(node: &Yaml, location: Option<Location>, errors: &mut ErrorCollector) -> Option<Schedule> {
+    let mut fields = MappingReader::new(node, "a schedule", errors)?;
+    let name = fields.optional("name").and_then(|node| fields::text(node, errors));
     let [cron, every, at, offset] = ["cron", "every", "at", "offset"].map(|key| fields.optional(key));
     let targets = fields.required("targets", "[home/light]");
     let id = fields.optional("id");
     let ids = fields.optional("ids");
     let policies =
         [("one", MissedTickPolicy::One), ("all", MissedTickPolicy::All), ("none", MissedTickPolicy::None)];
-    let missed = fields.one_of("missed", &policies, report).unwrap_or(MissedTickPolicy::One);
+    let missed = fields.one_of("missed", &policies, errors).unwrap_or(MissedTickPolicy::One);
     let is_misspelt = fields.has_others();
-    fields.finish(report);
+    fields.finish(errors);
 
     let (expression, rule) = match (cron, every, at) {
-        (Some(cron), None, None) => (cron, read_cron(cron, report)),
-        (None, Some(every), None) => (every, read_every(every, report)),
-        (None, None, Some(at)) => (at, read_at(at, offset, location, report)),
+        (Some(cron), None, None) => (cron, read_cron(cron, errors)),
+        (None, Some(every), None) => (every, read_every(every, errors)),
+        (None, None, Some(at)) => (at, read_at(at, offset, location, errors)),
         (None, None, None) if is_misspelt => return None,
         _ => {
-            let examples = rule_examples(report.language(node.begin()));
+            let examples = rule_examples(errors.language(node.begin()));
             let help = format!("for example {examples}");
-            return report.reject(
+            return errors.reject(
                 node.begin(),
                 "a schedule needs exactly one of `cron`, `every` and `at`",
                 help,
@@ -135,29 +135,29 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut ErrorColl
     if let Some(offset) = offset
         && rule.as_ref().is_some_and(|rule| !matches!(rule, ScheduleRule::Sun(_)))
     {
-        report.add(offset.place, "only a sun event, such as `at: sunset`, can have an `offset`", None);
+        errors.add(offset.place, "only a sun event, such as `at: sunset`, can have an `offset`", None);
     }
 
     let list = targets?;
-    let targets = read_targets(list, report)?;
+    let targets = read_targets(list, errors)?;
     let Some(first) = targets.first() else {
-        return report.reject(list.place, "`targets` must not be empty", None);
+        return errors.reject(list.place, "`targets` must not be empty", None);
     };
 
     let id = match (id, ids) {
         (Some(id), None) => {
-            let address = Address::new(first.clone(), fields::text(id, report)?);
-            if id.text() == Some("all") && !report.is_wiring(id.place) {
+            let address = Address::new(first.clone(), fields::text(id, errors)?);
+            if id.text() == Some("all") && !errors.is_wiring(id.place) {
                 let help = "for every id that has state, write `ids: all`".to_owned();
-                report.warn(id.place, "this selects only the id `all`", help);
+                errors.warn(id.place, "this selects only the id `all`", help);
             }
-            Some(address.map_err(|error| report.add(id.place, error.to_string(), None)).ok()?.id().into())
+            Some(address.map_err(|error| errors.add(id.place, error.to_string(), None)).ok()?.id().into())
         }
         (None, Some(ids)) if ids.text() == Some("all") => None,
         (None, None) if is_misspelt => return None,
         _ => {
             let help = "`id: hall` for one id, or `ids: all` for every id that has state; for several ids write a schedule for each".to_owned();
-            return report.reject(node.begin(), "a schedule needs either `id` or `ids: all`", help);
+            return errors.reject(node.begin(), "a schedule needs either `id` or `ids: all`", help);
         }
     };
 
@@ -176,12 +176,12 @@ fn rule_examples(language: SourceLanguage) -> &'static str {
     }
 }
 
-fn read_targets(list: &Yaml, report: &mut ErrorCollector) -> Option<Vec<TypeName>> {
+fn read_targets(list: &Yaml, errors: &mut ErrorCollector) -> Option<Vec<TypeName>> {
     let mut targets = Vec::new();
-    for target in fields::items(list, report)? {
-        let name = fields::type_name(target, report)?;
+    for target in fields::items(list, errors)? {
+        let name = fields::type_name(target, errors)?;
         if targets.contains(&name) {
-            return report.reject(target.place, format!("the target `{name}` appears twice"), None);
+            return errors.reject(target.place, format!("the target `{name}` appears twice"), None);
         }
         targets.push(name);
     }
@@ -200,14 +200,14 @@ fn schedule_number(name: &str, expression: &str, rule: &ScheduleRule, id: Option
     xxh3_64(identity.as_bytes())
 }
 
-fn read_cron(node: &Yaml, report: &mut ErrorCollector) -> Option<ScheduleRule> {
-    let text = fields::text(node, report)?;
+fn read_cron(node: &Yaml, errors: &mut ErrorCollector) -> Option<ScheduleRule> {
+    let text = fields::text(node, errors)?;
     let (why, help) = match (ScheduleRule::cron(text), cron_mistake(text)) {
         (Ok(rule), None) => return Some(rule),
         (_, Some(mistake)) => mistake,
         (Err(why), None) => (why.to_string(), CRON_HELP.to_owned()),
     };
-    report.reject(node.place, format!("`{text}` is not a cron expression: {why}"), help)
+    errors.reject(node.place, format!("`{text}` is not a cron expression: {why}"), help)
 }
 
 /// Returns a message and a remedy for a common cron mistake. The cron library's own errors name no field.
@@ -236,17 +236,17 @@ fn cron_mistake(text: &str) -> Option<(String, String)> {
     })
 }
 
-fn read_every(node: &Yaml, report: &mut ErrorCollector) -> Option<ScheduleRule> {
-    if parse_duration(fields::text(node, report)?).is_none() {
+fn read_every(node: &Yaml, errors: &mut ErrorCollector) -> Option<ScheduleRule> {
+    if parse_duration(fields::text(node, errors)?).is_none() {
         return fields::expected(
             node.place,
             "a whole number and a unit, such as `90 min`",
             &node.value,
-            report,
+            errors,
         );
     }
-    let period = fields::duration(node, EVERY_MIN, EVERY_MAX, report)?;
-    has_unit(node, report)?;
+    let period = fields::duration(node, EVERY_MIN, EVERY_MAX, errors)?;
+    has_unit(node, errors)?;
     Some(ScheduleRule::Every(period.as_millis().try_into().ok()?))
 }
 
@@ -254,9 +254,9 @@ fn read_at(
     node: &Yaml,
     offset: Option<&Yaml>,
     location: Option<Location>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<ScheduleRule> {
-    let text = fields::text(node, report)?;
+    let text = fields::text(node, errors)?;
     let (horizon, is_rising) = match text {
         "start" => return Some(ScheduleRule::Start),
         "dawn" | "dusk" => (Horizon::CivilTwilight, text == "dawn"),
@@ -269,18 +269,18 @@ fn read_at(
             };
             let message =
                 format!("expected a time such as `07:30`, or one of {}; found `{text}`", words.join(", "));
-            return time_of_day(text).or_else(|| report.reject(node.place, message, help));
+            return time_of_day(text).or_else(|| errors.reject(node.place, message, help));
         }
     };
-    let offset_ms = offset.map_or(Some(0), |offset| read_offset(offset, report))?;
+    let offset_ms = offset.map_or(Some(0), |offset| read_offset(offset, errors))?;
     let Some(location) = location else {
-        let remedy = match report.language(node.place) {
+        let remedy = match errors.language(node.place) {
             SourceLanguage::Yaml => "add `latitude: 52.52` and `longitude: 13.40` to `spec`",
             SourceLanguage::Python => "add it to the application: `App(…, latitude=52.52, longitude=13.40)`",
             SourceLanguage::Rust => "add it to the application: `App::new(…).position(52.52, 13.40)`",
         };
         let help = format!("{remedy}; south and west are negative");
-        return report.reject(node.place, format!("`{text}` needs the board's location"), help);
+        return errors.reject(node.place, format!("`{text}` needs the board's location"), help);
     };
     Some(ScheduleRule::Sun(SunRule { location, horizon, is_rising, offset_ms }))
 }
@@ -296,15 +296,15 @@ fn time_of_day(text: &str) -> Option<ScheduleRule> {
     ScheduleRule::cron(&format!("{second} {minute} {hour} * * *")).ok()
 }
 
-fn read_offset(node: &Yaml, report: &mut ErrorCollector) -> Option<i64> {
-    let text = fields::text(node, report)?.trim();
+fn read_offset(node: &Yaml, errors: &mut ErrorCollector) -> Option<i64> {
+    let text = fields::text(node, errors)?.trim();
     let size =
         parse_duration(text.strip_prefix(['-', '+']).unwrap_or(text)).filter(|size| *size <= OFFSET_MAX);
     let Some(size_ms) = size.and_then(|size| i64::try_from(size.as_millis()).ok()) else {
-        return fields::expected(node.place, "at most 24 h, such as `-15 min` or `1 h`", &node.value, report);
+        return fields::expected(node.place, "at most 24 h, such as `-15 min` or `1 h`", &node.value, errors);
     };
     if size_ms != 0 {
-        has_unit(node, report)?;
+        has_unit(node, errors)?;
     }
     Some(if text.starts_with('-') { -size_ms } else { size_ms })
 }

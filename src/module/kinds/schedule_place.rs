@@ -13,7 +13,7 @@ use crate::settings::DeclaredSettings;
 pub(super) fn check(
     config: &SchedulesConfig,
     declared: &DeclaredSettings<dyn ConnectorConfig>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) {
     let Some(Location { latitude, longitude }) = location(config) else { return };
     let january_hours = config.zone.offset_hours(EARLIEST_MS);
@@ -33,14 +33,14 @@ pub(super) fn check(
         } else {
             "check `longitude` and `timeZone`".to_owned()
         };
-        report.warn(declared.place(&["longitude"]), message, help);
+        errors.warn(declared.place(&["longitude"]), message, help);
     }
     let has_summer_in_january = july_hours < january_hours;
     let has_summer_in_july = july_hours > january_hours;
     if (has_summer_in_january && latitude > 0.0) || (has_summer_in_july && latitude < 0.0) {
         let message = "the time zone has the summer time of the other hemisphere";
         let help = format!("did you mean `latitude: {}`? South is negative", -latitude);
-        report.warn(declared.place(&["latitude"]), message, help);
+        errors.warn(declared.place(&["latitude"]), message, help);
     }
 }
 

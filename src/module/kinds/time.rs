@@ -88,38 +88,38 @@ impl Specification {
     }
 }
 
-pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut ErrorCollector) {
+pub(super) fn read(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCollector) {
     let settings = &mut module.time;
     if let Some(first) = settings.place {
-        return twice(spec.begin(), "the kind", KIND, first, report);
+        return twice(spec.begin(), "the kind", KIND, first, errors);
     }
     settings.place = Some(spec.begin());
-    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.time.v1/settings`", report) else {
+    let Some(mut fields) = MappingReader::new(spec, "`spec` of `fogfun.time.v1/settings`", errors) else {
         return;
     };
-    if let Some(zone) = fields.optional("timeZone").and_then(|node| read_zone(node, report)) {
+    if let Some(zone) = fields.optional("timeZone").and_then(|node| read_zone(node, errors)) {
         settings.zone = zone;
         settings.has_own_zone = true;
     }
-    if let Some(catch_up) = fields.optional("catchUp").and_then(|node| read_catch_up(node, report)) {
+    if let Some(catch_up) = fields.optional("catchUp").and_then(|node| read_catch_up(node, errors)) {
         settings.catch_up = catch_up;
     }
-    fields.finish(report);
+    fields.finish(errors);
 }
 
-fn read_catch_up(node: &Yaml, report: &mut ErrorCollector) -> Option<Duration> {
-    let catch_up = fields::duration(node, Duration::ZERO, CATCH_UP_MAX, report)?;
+fn read_catch_up(node: &Yaml, errors: &mut ErrorCollector) -> Option<Duration> {
+    let catch_up = fields::duration(node, Duration::ZERO, CATCH_UP_MAX, errors)?;
     if !catch_up.is_zero() {
-        has_unit(node, report)?;
+        has_unit(node, errors)?;
     }
     Some(catch_up)
 }
 
 /// StateFun reads a bare number as milliseconds, which no user means here.
-pub(super) fn has_unit(node: &Yaml, report: &mut ErrorCollector) -> Option<()> {
+pub(super) fn has_unit(node: &Yaml, errors: &mut ErrorCollector) -> Option<()> {
     let text = node.text()?.trim();
     if text.ends_with(|last: char| last.is_ascii_digit()) {
-        return report.reject(
+        return errors.reject(
             node.place,
             format!("`{text}` has no unit"),
             format!("`{text} s` or `{text} min`"),
@@ -129,24 +129,24 @@ pub(super) fn has_unit(node: &Yaml, report: &mut ErrorCollector) -> Option<()> {
 }
 
 /// Reads the value of a key `timeZone`.
-pub(super) fn read_zone(node: &Yaml, report: &mut ErrorCollector) -> Option<Zone> {
-    let text = fields::text(node, report)?;
+pub(super) fn read_zone(node: &Yaml, errors: &mut ErrorCollector) -> Option<Zone> {
+    let text = fields::text(node, errors)?;
     match Zone::named(text) {
         Ok(zone) => Some(zone),
-        Err(names) => report.reject(node.place, format!("unknown time zone `{text}`"), advise(text, &names)),
+        Err(names) => errors.reject(node.place, format!("unknown time zone `{text}`"), advise(text, &names)),
     }
 }
 
 /// Reads the system's zone for the document `spec`, which names none.
-pub(super) fn read_system_zone(spec: &Yaml, report: &mut ErrorCollector) -> Option<Zone> {
-    if let Some(zone) = Zone::from_system(report.time_zone.as_deref()) {
+pub(super) fn read_system_zone(spec: &Yaml, errors: &mut ErrorCollector) -> Option<Zone> {
+    if let Some(zone) = Zone::from_system(errors.time_zone.as_deref()) {
         return Some(zone);
     }
 
-    let text = report.time_zone.as_deref().unwrap_or_default();
+    let text = errors.time_zone.as_deref().unwrap_or_default();
     let names = Zone::named(text).err().unwrap_or_default();
     let help = format!("its value is `{text}`; {}", advise(text, &names));
-    report.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
+    errors.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
 }
 
 /// Returns the help for an unknown time zone. It suggests only zones named after places, because an offset or

@@ -21,60 +21,60 @@ use crate::{plug_in, suggest};
 pub(super) fn read(
     node: Option<&Yaml>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> TransportSettings {
-    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`transport`", report)) else {
+    let Some(mut fields) = node.and_then(|node| MappingReader::new(node, "`transport`", errors)) else {
         return transport(ASYNC_CALL, ASYNC_CONNECT);
     };
     let type_node = fields.optional("type");
-    let name = type_node.map_or(Some(ASYNC), |node| fields::text(node, report));
+    let name = type_node.map_or(Some(ASYNC), |node| fields::text(node, errors));
     match name {
-        Some(ASYNC) => read_async(fields, files, report),
+        Some(ASYNC) => read_async(fields, files, errors),
         Some(OKHTTP) => {
-            let transport = okhttp(fields.optional("timeouts"), report);
-            fields.finish_leniently(hint, report);
+            let transport = okhttp(fields.optional("timeouts"), errors);
+            fields.finish_leniently(hint, errors);
             transport
         }
         other => {
             if let (Some(node), Some(other)) = (type_node, other) {
-                report_unknown(other, node.place, report);
+                report_unknown(other, node.place, errors);
             }
-            okhttp(None, report)
+            okhttp(None, errors)
         }
     }
 }
 
-fn report_unknown(name: &str, place: Span, report: &mut ErrorCollector) {
+fn report_unknown(name: &str, place: Span, errors: &mut ErrorCollector) {
     if plug_in::defines(name, &[ASYNC, OKHTTP]) {
         let message =
             format!("unknown transport `{name}`: only a Java plug-in can define it, and FogFun runs no Java");
-        report.add(place, message, format!("serve the functions over HTTP, and use `{ASYNC}`"));
+        errors.add(place, message, format!("serve the functions over HTTP, and use `{ASYNC}`"));
     } else {
-        report.add(place, format!("there is no transport `{name}`"), suggest::help(name, [ASYNC, OKHTTP]));
+        errors.add(place, format!("there is no transport `{name}`"), suggest::help(name, [ASYNC, OKHTTP]));
     }
 }
 
-pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut ErrorCollector) -> TransportSettings {
+pub(super) fn okhttp(timeouts: Option<&Yaml>, errors: &mut ErrorCollector) -> TransportSettings {
     let mut times =
         TransportSettings { read: Some(SILENCE), write: Some(SILENCE), ..transport(CALL, CONNECT) };
-    if let Some(mut fields) = timeouts.and_then(|node| MappingReader::new(node, "`timeouts`", report)) {
-        times.call = fields.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
+    if let Some(mut fields) = timeouts.and_then(|node| MappingReader::new(node, "`timeouts`", errors)) {
+        times.call = fields.duration("call", TIME_MIN, TIME_MAX, errors).unwrap_or(CALL);
         let call = times.call;
         let mut part = |key, default: Duration| {
             let node = fields.optional(key);
-            let given = node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report));
+            let given = node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, errors));
             if let (Some(node), Some(given)) = (node, given)
                 && call < given
             {
                 let message = format!("`{key}` is longer than the whole call ({call:?})");
-                report.add(node.place, message, "raise `call`, or lower this timeout".to_owned());
+                errors.add(node.place, message, "raise `call`, or lower this timeout".to_owned());
             }
             given.unwrap_or(default).min(call)
         };
         times.connect = part("connect", CONNECT);
         times.read = Some(part("read", SILENCE));
         times.write = Some(part("write", SILENCE));
-        fields.finish_leniently(hint, report);
+        fields.finish_leniently(hint, errors);
     }
     TransportSettings { redirects_max: OKHTTP_REDIRECTS_MAX, pool_ttl: OKHTTP_POOL_TTL, ..times }
 }
@@ -117,65 +117,65 @@ pub(super) fn remove_ignored(transport: &mut Yaml) {
 fn read_async(
     mut fields: MappingReader<'_>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> TransportSettings {
     let call_node = fields.optional("call");
     let connect_node = fields.optional("connect");
     let mut time =
-        |node: Option<&Yaml>| node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, report));
+        |node: Option<&Yaml>| node.and_then(|node| fields::duration(node, TIME_MIN, TIME_MAX, errors));
     let call = time(call_node).unwrap_or(ASYNC_CALL);
     let connect = time(connect_node).unwrap_or(ASYNC_CONNECT);
     let mut times = transport(call, connect);
 
     if let Some(mut timeouts) =
-        fields.optional("timeouts").and_then(|node| MappingReader::new(node, "`timeouts`", report))
+        fields.optional("timeouts").and_then(|node| MappingReader::new(node, "`timeouts`", errors))
     {
         for (key, node) in [("call", call_node), ("connect", connect_node)] {
             if let Some(node) = node {
                 let message =
                     format!("`{key}` is ignored: `timeouts` overrides it, as in Stateful Functions");
-                report.warn(node.place, message, "keep one of the two".to_owned());
+                errors.warn(node.place, message, "keep one of the two".to_owned());
             }
         }
-        times.call = timeouts.duration("call", TIME_MIN, TIME_MAX, report).unwrap_or(CALL);
-        times.connect = timeouts.duration("connect", TIME_MIN, TIME_MAX, report).unwrap_or(CONNECT);
+        times.call = timeouts.duration("call", TIME_MIN, TIME_MAX, errors).unwrap_or(CALL);
+        times.connect = timeouts.duration("connect", TIME_MIN, TIME_MAX, errors).unwrap_or(CONNECT);
         for key in ["read", "write"] {
             if let Some(node) = timeouts.optional(key) {
                 let message = format!("`{key}` is ignored: only `{OKHTTP}` supports it");
-                report.warn(node.place, message, None);
+                errors.warn(node.place, message, None);
             }
         }
-        timeouts.finish_leniently(hint, report);
+        timeouts.finish_leniently(hint, errors);
     }
     times.connect = times.connect.min(times.call);
 
-    let pool_ttl = fields.duration("pool_ttl", Duration::ZERO, TIME_MAX, report);
+    let pool_ttl = fields.duration("pool_ttl", Duration::ZERO, TIME_MAX, errors);
     // These two are only validated here, and fitted to the board when all endpoints are known.
     for (key, least) in [("pool_size", 1), ("payload_max_bytes", PAYLOAD_BYTES_MIN)] {
-        fields.number(key, least, u32::MAX, report);
+        fields.number(key, least, u32::MAX, errors);
     }
-    let tls = tls(&mut fields, files, report);
-    fields.finish_leniently(hint, report);
+    let tls = tls(&mut fields, files, errors);
+    fields.finish_leniently(hint, errors);
     TransportSettings { pool_ttl: pool_ttl.unwrap_or(ASYNC_POOL_TTL), tls, ..times }
 }
 
 fn tls(
     fields: &mut MappingReader<'_>,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> TlsFiles {
-    let ca = file(fields.optional("trust_cacerts"), FileUse::Ca, files, report);
+    let ca = file(fields.optional("trust_cacerts"), FileUse::Ca, files, errors);
     let certificate_node = fields.optional("client_cert");
     let key_node = fields.optional("client_key");
     let password_node = fields.optional("client_key_password");
-    let certificate = file(certificate_node, FileUse::ClientCertificate, files, report);
-    let key = file(key_node, FileUse::ClientKey, files, report);
-    file(password_node, FileUse::KeyPassword, files, report);
+    let certificate = file(certificate_node, FileUse::ClientCertificate, files, errors);
+    let key = file(key_node, FileUse::ClientKey, files, errors);
+    file(password_node, FileUse::KeyPassword, files, errors);
     match (certificate_node, key_node, password_node) {
-        (Some(node), None, _) => report.add(node.place, "`client_cert` requires `client_key`", None),
-        (None, Some(node), _) => report.add(node.place, "`client_key` requires `client_cert`", None),
+        (Some(node), None, _) => errors.add(node.place, "`client_cert` requires `client_key`", None),
+        (None, Some(node), _) => errors.add(node.place, "`client_key` requires `client_cert`", None),
         (None, None, Some(node)) => {
-            report.add(node.place, "`client_key_password` requires `client_key`", None)
+            errors.add(node.place, "`client_key_password` requires `client_key`", None)
         }
         _ => {}
     }
@@ -187,20 +187,20 @@ fn file(
     node: Option<&Yaml>,
     used_as: FileUse,
     files: &mut Vec<ReferencedFile>,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<PathBuf> {
     let node = node?;
-    let text = fields::text(node, report)?;
+    let text = fields::text(node, errors)?;
     if let Some(name) = text.strip_prefix("classpath:") {
         let help = format!("write the path of the file, relative to the module's directory: `{name}`");
-        return report.reject(node.place, "`classpath:` is not supported", help);
+        return errors.reject(node.place, "`classpath:` is not supported", help);
     }
     let path = match text.strip_prefix("file:") {
         // Both `file:///a` and `file:/a` mean `/a`. A host name is not supported.
         Some(rest) => rest.strip_prefix("//").unwrap_or(rest),
         None => text,
     };
-    let path = report.beside(path);
+    let path = errors.beside(path);
     files.push(ReferencedFile { used_as, path: path.clone(), place: node.place });
     Some(path)
 }

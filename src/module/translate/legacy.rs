@@ -20,63 +20,63 @@ pub(super) enum LegacyVersion {
 }
 
 /// Returns the document's version. Reports an unknown one and returns `None`.
-pub(super) fn version(document: &Yaml, report: &mut ErrorCollector) -> Option<LegacyVersion> {
+pub(super) fn version(document: &Yaml, errors: &mut ErrorCollector) -> Option<LegacyVersion> {
     let node = document.find("version")?;
     let help = "use `\"3.0\"`; later modules have documents with `kind` and `spec`".to_owned();
     match &node.value {
         Value::Text(text) => match text.as_str() {
             "3.0" => Some(LegacyVersion::V3),
             "1.0" | "2.0" => Some(LegacyVersion::V2),
-            other => report.reject(node.place, format!("unknown legacy module version `{other}`"), help),
+            other => errors.reject(node.place, format!("unknown legacy module version `{other}`"), help),
         },
-        other => fields::expected(node.place, "`\"3.0\"`", other, report),
+        other => fields::expected(node.place, "`\"3.0\"`", other, errors),
     }
 }
 
 /// Returns the equivalent documents with `kind` and `spec`.
-pub(super) fn documents(document: &Yaml, version: LegacyVersion, report: &mut ErrorCollector) -> Vec<Yaml> {
-    let Some(spec) = module_spec(document, report) else {
+pub(super) fn documents(document: &Yaml, version: LegacyVersion, errors: &mut ErrorCollector) -> Vec<Yaml> {
+    let Some(spec) = module_spec(document, errors) else {
         return Vec::new();
     };
-    let Some(mut spec) = MappingReader::new(spec, "`spec` of `module`", report) else {
+    let Some(mut spec) = MappingReader::new(spec, "`spec` of `module`", errors) else {
         return Vec::new();
     };
     let mut documents = Vec::new();
     if version == LegacyVersion::V3 {
-        for part in parts(spec.optional("endpoints"), "endpoint", report) {
-            documents.extend(endpoint(&part, report));
+        for part in parts(spec.optional("endpoints"), "endpoint", errors) {
+            documents.extend(endpoint(&part, errors));
         }
     } else {
         spec.skip(&["routers"]);
-        for part in parts(spec.optional("functions"), "function", report) {
+        for part in parts(spec.optional("functions"), "function", errors) {
             documents.extend(function(&part));
         }
     }
     for (list, item) in [("ingresses", "ingress"), ("egresses", "egress")] {
-        for part in parts(spec.optional(list), item, report) {
-            documents.extend(ingress_or_egress(&part, item, version, report));
+        for part in parts(spec.optional(list), item, errors) {
+            documents.extend(ingress_or_egress(&part, item, version, errors));
         }
     }
-    spec.finish_leniently(hint, report);
+    spec.finish_leniently(hint, errors);
     documents
 }
 
 /// Returns `module.spec`, after checking that `module.meta.type` is `remote`.
-fn module_spec<'n>(document: &'n Yaml, report: &mut ErrorCollector) -> Option<&'n Yaml> {
-    let mut fields = MappingReader::new(document, "a legacy module", report)?;
+fn module_spec<'n>(document: &'n Yaml, errors: &mut ErrorCollector) -> Option<&'n Yaml> {
+    let mut fields = MappingReader::new(document, "a legacy module", errors)?;
     fields.skip(&["version"]);
     let module = fields.required("module", "{meta: {type: remote}, spec: {…}}");
-    fields.finish_leniently(hint, report);
-    let mut module = MappingReader::new(module?, "`module`", report)?;
+    fields.finish_leniently(hint, errors);
+    let mut module = MappingReader::new(module?, "`module`", errors)?;
     let meta = module.required("meta", "{type: remote}");
     let spec = module.required("spec", "{…}");
-    module.finish_leniently(hint, report);
-    let mut meta = MappingReader::new(meta?, "`meta` of `module`", report)?;
+    module.finish_leniently(hint, errors);
+    let mut meta = MappingReader::new(meta?, "`meta` of `module`", errors)?;
     let module_type = meta.required("type", "remote");
-    meta.finish_leniently(hint, report);
+    meta.finish_leniently(hint, errors);
     let module_type = module_type?;
     if !module_type.text().is_some_and(|text| text.eq_ignore_ascii_case("remote")) {
-        return fields::expected(module_type.place, "`remote`", &module_type.value, report);
+        return fields::expected(module_type.place, "`remote`", &module_type.value, errors);
     }
     spec
 }
@@ -88,24 +88,24 @@ struct ListItem<'n> {
     spec: &'n Yaml,
 }
 
-fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut ErrorCollector) -> Vec<ListItem<'n>> {
-    let nodes = list.and_then(|node| fields::items(node, report)).unwrap_or_default();
+fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, errors: &mut ErrorCollector) -> Vec<ListItem<'n>> {
+    let nodes = list.and_then(|node| fields::items(node, errors)).unwrap_or_default();
     let mut parts = Vec::new();
     for node in nodes {
-        let Some(mut outer) = MappingReader::new(node, "an item of the list", report) else {
+        let Some(mut outer) = MappingReader::new(node, "an item of the list", errors) else {
             continue;
         };
         let inner = outer.required(item, "{meta: {…}, spec: {…}}");
-        outer.finish_leniently(hint, report);
+        outer.finish_leniently(hint, errors);
         let Some(mut fields) =
-            inner.and_then(|inner| MappingReader::new(inner, "an item of the list", report))
+            inner.and_then(|inner| MappingReader::new(inner, "an item of the list", errors))
         else {
             continue;
         };
         let place = fields.place();
         let meta = fields.required("meta", "{…}");
         let spec = fields.required("spec", "{…}");
-        fields.finish_leniently(hint, report);
+        fields.finish_leniently(hint, errors);
         if let (Some(meta), Some(spec)) = (meta, spec) {
             parts.push(ListItem { place, meta, spec });
         }
@@ -113,17 +113,17 @@ fn parts<'n>(list: Option<&'n Yaml>, item: &'static str, report: &mut ErrorColle
     parts
 }
 
-fn endpoint(part: &ListItem<'_>, report: &mut ErrorCollector) -> Option<Yaml> {
-    let mut meta = MappingReader::new(part.meta, "`meta` of an endpoint", report)?;
+fn endpoint(part: &ListItem<'_>, errors: &mut ErrorCollector) -> Option<Yaml> {
+    let mut meta = MappingReader::new(part.meta, "`meta` of an endpoint", errors)?;
     let kind = meta.required("kind", "http");
-    meta.finish_leniently(hint, report);
+    meta.finish_leniently(hint, errors);
     let kind = kind?;
     if let Some(name) = kind.text().filter(|name| is_of_plug_in(name)) {
-        plug_in::report_kind(name, kind.place, report);
+        plug_in::report_kind(name, kind.place, errors);
         return None;
     }
     let kinds = [("http", ENDPOINT_V1), (ENDPOINT_V1, ENDPOINT_V1), (ENDPOINT_V2, ENDPOINT_V2)];
-    let modern = fields::one_of(kind, &kinds, report)?;
+    let modern = fields::one_of(kind, &kinds, errors)?;
     Some(document(part.place, kind.place, modern, part.spec.clone()))
 }
 
@@ -131,24 +131,24 @@ fn ingress_or_egress(
     part: &ListItem<'_>,
     what: &str,
     version: LegacyVersion,
-    report: &mut ErrorCollector,
+    errors: &mut ErrorCollector,
 ) -> Option<Yaml> {
-    let mut meta = MappingReader::new(part.meta, "`meta` of an ingress or egress", report)?;
+    let mut meta = MappingReader::new(part.meta, "`meta` of an ingress or egress", errors)?;
     let kind_node = meta.required("type", "io.statefun.kafka/ingress");
     let id = meta.required("id", "example/orders");
-    meta.finish_leniently(hint, report);
+    meta.finish_leniently(hint, errors);
     let kind_node = kind_node?;
     let id = id?;
-    let written = fields::text(kind_node, report)?;
+    let written = fields::text(kind_node, errors)?;
     if is_of_plug_in(written) {
-        plug_in::report_kind(written, kind_node.place, report);
+        plug_in::report_kind(written, kind_node.place, errors);
         return None;
     }
     let kinds = if version == LegacyVersion::V3 { V3_KINDS } else { V2_KINDS };
     let known = kinds.iter().filter(|(_, modern)| modern.ends_with(what));
     let Some((_, modern)) = known.clone().find(|(old, modern)| *old == written || *modern == written) else {
         let help = suggest::help(written, known.map(|(old, _)| *old));
-        return report.reject(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
+        return errors.reject(kind_node.place, format!("unknown type `{written}` in a legacy module"), help);
     };
     let mut spec = renamed(part.spec.clone());
     if let Some(ignored) = spec.remove("id")
@@ -156,7 +156,7 @@ fn ingress_or_egress(
         && ignored.value.text() != Some(name)
     {
         let message = "`id` in `spec` is ignored: `meta` overrides it, as in Stateful Functions";
-        report.warn(ignored.key_place, message, format!("remove it; the id is `{name}`"));
+        errors.warn(ignored.key_place, message, format!("remove it; the id is `{name}`"));
     }
     if let Value::Mapping(entries) = &mut spec.value {
         entries.insert(0, entry("id", id.clone()));

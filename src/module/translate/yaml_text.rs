@@ -120,8 +120,8 @@ mod tests {
         fn what_is_written_reads_back_as_the_same_tree(tree in tree()) {
             prop_assume!(tree.value != Value::Null);
             let text = lines(&tree).join("\n");
-            let mut report = ErrorCollector::new(Arc::new(SourceFile::new("m", &text)));
-            let read: Vec<Yaml> = yaml::read(&text, None, &mut report).iter().map(without_places).collect();
+            let mut errors = ErrorCollector::new(Arc::new(SourceFile::new("m", &text)));
+            let read: Vec<Yaml> = yaml::read(&text, None, &mut errors).iter().map(without_places).collect();
             prop_assert_eq!(read, vec![tree], "{}", text);
         }
     }

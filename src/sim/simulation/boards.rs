@@ -455,7 +455,7 @@ impl Simulation {
             (BoardEvent::Member(input), _) => self.handle_member(board, input),
             (BoardEvent::Compute(input), _) => self.send_to_scheduler(board, input),
             (BoardEvent::Program(event), _) => self.handle_program(SupervisorHost::Board(board), event),
-            (BoardEvent::Lead { up_to, handoff }, _) => self.lead(board, up_to, handoff),
+            (BoardEvent::Lead { up_to, leader_context }, _) => self.lead(board, up_to, leader_context),
             (BoardEvent::PeerMessage { from, message }, _) => self.receive(board, from, message),
             (BoardEvent::ReadPart { to, from_key }, _) => self.read_part(board, to, from_key),
             (BoardEvent::Unanswered { asked }, _) => self.ask_again(board, asked),

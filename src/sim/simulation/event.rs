@@ -33,7 +33,7 @@ pub(super) enum BoardEvent {
     /// The board has become leader, and builds node and workers from the entries up to `up_to`.
     Lead {
         up_to: u64,
-        handoff: NewLeaderContext,
+        leader_context: NewLeaderContext,
     },
     /// A message from another board's scheduler or copier.
     PeerMessage {

@@ -181,7 +181,7 @@ impl Simulation {
         }
         let Some(device) = self.listener.device_at(link) else { return };
         self.device(device).handle_bytes(bytes);
-        if self.device(device).habits.reads_late && self.chance(STALLS_ONE_IN) {
+        if self.device(device).behaviour.reads_late && self.chance(STALLS_ONE_IN) {
             self.hang(PipeId::FromBroker(link), STALL_MAX);
         }
     }
@@ -347,7 +347,7 @@ impl Simulation {
             return None;
         }
         let device = self.listener.device_at(link);
-        device.filter(|at| self.listener.devices[*at].0.habits.protocol == Protocol::V311)?;
+        device.filter(|at| self.listener.devices[*at].0.behaviour.protocol == Protocol::V311)?;
         let mut stream = BytesMut::from(bytes);
         let packets = std::iter::from_fn(|| read(&mut stream, Protocol::V311, u32::MAX).ok()?).collect();
         stream.is_empty().then_some(packets)

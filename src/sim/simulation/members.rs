@@ -272,13 +272,13 @@ impl Simulation {
                 self.connected(board).into_iter().for_each(|to| self.send_frame(board, to, frame.clone()));
             }
             MemberOutput::Replicated(output) => self.carry_out_replicated(board, output),
-            MemberOutput::Leads { up_to, handoff, .. } => {
-                if handoff.is_degraded && handoff.members.branch() == 0 {
+            MemberOutput::Leads { up_to, leader_context, .. } => {
+                if leader_context.is_degraded && leader_context.members.branch() == 0 {
                     let text = "a leader lacks what is committed, and no disk has lost anything";
                     self.boards[board.0].watch.violation(text.to_owned());
                 }
                 let at = self.arrival(PipeId::FromMember(board));
-                self.schedule_for(board, at, BoardEvent::Lead { up_to, handoff });
+                self.schedule_for(board, at, BoardEvent::Lead { up_to, leader_context });
             }
             MemberOutput::Restart(RestartReason::Deposed) => self.replace(board, "leads no more"),
             MemberOutput::Restart(RestartReason::Copied(repairs)) => {
@@ -358,27 +358,27 @@ impl Simulation {
     }
 
     /// Builds node and workers from base and log, as a start does.
-    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, handoff: NewLeaderContext) {
-        let term = handoff.term;
+    pub(super) fn lead(&mut self, index: BoardIndex, up_to: u64, leader_context: NewLeaderContext) {
+        let term = leader_context.term;
         self.trace.remark(self.now, &format!("board {} leads in term {term}, from entry {up_to}", index.0));
         self.counts.leads += 1;
-        self.note_cluster(index, &handoff.members);
+        self.note_cluster(index, &leader_context.members);
         let mut read = self.begin_reading(index);
         let board = &mut self.boards[index.0];
         let (Some(store), Some(member)) = (&board.store, &mut board.member) else { return };
         member.lead = Some((term, up_to));
         let mut recovered = store.read(up_to, &mut |key, value| read.take(key, value));
-        handoff.adopt(&mut recovered);
+        leader_context.adopt(&mut recovered);
         if self.plan.mistake == PlantedMistake::IdsAgain {
             recovered.ids = 0;
         }
         let continued = match self.plan.mistake {
             PlantedMistake::ForgetsTime => None,
-            _ => handoff.runtime.read(self.now),
+            _ => leader_context.runtime.read(self.now),
         };
         self.start_clock(index, continued, &mut recovered.time);
         let runtime_ms = recovered.time.runtime_ms;
-        self.note_kept(index, handoff.members.branch(), &read);
+        self.note_kept(index, leader_context.members.branch(), &read);
         self.send_to_scheduler(index, ComputeInput::Lead { term });
         self.serve(index, &recovered, read);
         self.send_to_member(index, ReplicatedInput::Built);

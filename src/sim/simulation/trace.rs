@@ -186,7 +186,9 @@ impl HashBuffer {
             BoardEvent::Synchronised => self.numbers([40, start]),
             BoardEvent::End { .. } => self.numbers([11, start]),
             BoardEvent::Member(input) => self.member(start, input),
-            BoardEvent::Lead { up_to, handoff } => self.numbers([16, start, handoff.term, *up_to]),
+            BoardEvent::Lead { up_to, leader_context } => {
+                self.numbers([16, start, leader_context.term, *up_to])
+            }
             BoardEvent::PeerMessage { from, message } => {
                 self.numbers([19, start, from.0]);
                 self.text(message);

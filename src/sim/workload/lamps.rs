@@ -34,8 +34,8 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     let module = Module::new().function("lamps/light", || light);
     let mut simulation = Simulation::new(plan(case), linked(module, MODULE), Vec::new());
     simulation.set_recorder(recorder);
-    for (id, habits, qos) in LAMPS {
-        simulation.add_device(Device::new(id, habits).subscribing("cmnd/#", qos));
+    for (id, behaviour, qos) in LAMPS {
+        simulation.add_device(Device::new(id, behaviour).subscribing("cmnd/#", qos));
     }
     simulation.add_device(Device::new("guest", CLEAN).subscribing("cmnd/#", Qos::AtLeastOnce));
     simulation.add_device(Device::new("switch", CLEAN));

@@ -69,7 +69,7 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     if !case.leaves_out(Trouble::Disconnect) {
         simulation.delay_connections();
     }
-    PUBLISHERS.iter().for_each(|(id, habits, _)| simulation.add_device(Device::new(id, *habits)));
+    PUBLISHERS.iter().for_each(|(id, behaviour, _)| simulation.add_device(Device::new(id, *behaviour)));
     let late =
         DeviceBehaviour { reads_late: true, ..if random.bool() { OLD } else { DeviceBehaviour::GOOD } };
     simulation.add_device(Device::new("witness", late).subscribing("+/+", Qos::ExactlyOnce));
@@ -144,7 +144,7 @@ fn check(simulation: &mut Simulation, has_sessions: bool) -> Result<(), String> 
     }
     let witnessed = by_topic(devices[WITNESS].received());
     let glanced = by_topic(devices[GLANCER].received());
-    for (device, (id, habits, qos)) in devices.iter().zip(PUBLISHERS) {
+    for (device, (id, behaviour, qos)) in devices.iter().zip(PUBLISHERS) {
         let on = |all: &Numbers, level: &str| all.get(&format!("{level}/{id}")).cloned().unwrap_or_default();
         let results = on(&witnessed, "out");
         let glances = on(&glanced, "out");
@@ -157,7 +157,7 @@ fn check(simulation: &mut Simulation, has_sessions: bool) -> Result<(), String> 
         if !results.iter().map(|result| result[0]).eq(1..=count) {
             return Err(format!("{id} has counted {count}, but the witness got {results:?}"));
         }
-        let is_exact = habits.is_persistent && qos == Qos::ExactlyOnce;
+        let is_exact = behaviour.is_persistent && qos == Qos::ExactlyOnce;
         let acknowledged: Vec<u64> =
             device.acknowledged.iter().flat_map(|payload| numbers(payload)).collect();
         check_records(&results.iter().map(|result| result[1]).collect::<Vec<_>>(), &acknowledged, is_exact)

@@ -21,8 +21,8 @@ use super::breaker::UrlHealthSignal;
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::{InstanceIndex, SchedulingState};
 
-/// How many times as many calls may be in flight. An extra call reserves that much less room for its reply, so
-/// together they need the same memory. Measured: see benches/README.md.
+/// How many times as many calls may be in flight. An extra call reserves that much less room for its reply,
+/// so together they need the same memory. Measured: see benches/README.md.
 pub(super) const EXTRA_FACTOR: usize = 4;
 /// Extra calls raise the calls in flight to a process to at most this number. After a crash, the supervisor
 /// repeats all of them one by one.
@@ -42,7 +42,7 @@ impl RemoteCalls {
         let batch = self.calls.batch(index);
         let function = &self.types[batch.function.0];
         let url = &self.breakers[function.breaker];
-        let exceeds_function = batch.permit.is_some_and(|pace| function.permits.is_extra(pace));
+        let exceeds_function = batch.permit.is_some_and(|risk| function.permits.is_extra(risk));
         batch.probe.is_none() && (exceeds_function || url.breaker.admitted() > url.permits)
     }
 
@@ -71,8 +71,8 @@ impl RemoteCalls {
 
         let batch = self.calls.batch(context.index);
         let function = batch.function.0;
-        let Some(pace) = batch.permit.take() else { unreachable!("a call in flight has a permit") };
-        self.types[function].permits.queue_first(context.index, pace);
+        let Some(risk) = batch.permit.take() else { unreachable!("a call in flight has a permit") };
+        self.types[function].permits.queue_first(context.index, risk);
         self.awaited.insert(function);
         context.instances.set_status(context.index, SchedulingState::Held);
 

@@ -259,7 +259,7 @@ impl RemoteCalls {
             let instance = context.instances.at(context.index);
             instance.failures += 1;
             if failure.kind == AttemptFailureKind::Hung {
-                instance.pace = CallRiskClass::Offender;
+                instance.risk = CallRiskClass::Offender;
             }
             self.finish_batch(context, 1);
             NextAction::GiveUp(String::from(failed))

@@ -152,8 +152,8 @@ impl EndedCall {
     fn measure(&self, context: &mut CallContext<'_, impl BaseRead>) {
         let is_reply = self.failure.is_none();
         let instance = context.instances.at(context.index);
-        if instance.pace != CallRiskClass::Offender || is_reply && self.has_messages() {
-            instance.pace = if is_reply && self.took < SLOW_AFTER {
+        if instance.risk != CallRiskClass::Offender || is_reply && self.has_messages() {
+            instance.risk = if is_reply && self.took < SLOW_AFTER {
                 CallRiskClass::Quick
             } else {
                 CallRiskClass::Unproven

@@ -59,8 +59,8 @@ impl RemoteCalls {
     }
 
     pub(super) fn release_permits(&mut self, now: Instant, function: usize, instances: &mut Instances) {
-        while let Some((index, pace)) = self.types[function].permits.released(now) {
-            self.calls.batch(index).permit = Some(pace);
+        while let Some((index, risk)) = self.types[function].permits.released(now) {
+            self.calls.batch(index).permit = Some(risk);
             instances.requeue(index);
         }
         if self.types[function].permits.waiting() == 0 && self.types[function].held.is_empty() {

@@ -98,7 +98,12 @@ impl FollowerLoop {
             self.inboxes.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
-                    ShellEvent::Member(MemberOutput::Leads { up_to, handoff, died_on, is_takeover }) => {
+                    ShellEvent::Member(MemberOutput::Leads {
+                        up_to,
+                        leader_context,
+                        died_on,
+                        is_takeover,
+                    }) => {
                         let suspect =
                             |(address_hash, message_hash, ends)| Suspect { address_hash, message_hash, ends };
                         let suspects = died_on.into_iter().map(suspect).collect();
@@ -107,7 +112,7 @@ impl FollowerLoop {
                         events.drain(..).for_each(|event| self.inboxes.main.push(event));
                         return Ok(Some(LeaderStartupState {
                             up_to,
-                            handoff,
+                            leader_context,
                             suspects,
                             support,
                             is_takeover,

@@ -8,10 +8,10 @@ use fogfun_document::yaml::{Value, Yaml};
 
 use crate::egress::{JsonFieldCondition, ResponseRules, StatusCodeSet};
 
-pub(super) fn meaning(spec: &mut MappingReader<'_>, report: &mut ErrorCollector) -> ResponseRules {
-    let mut meaning = spec.optional("delivered").and_then(|node| delivered(node, report)).unwrap_or_default();
+pub(super) fn meaning(spec: &mut MappingReader<'_>, errors: &mut ErrorCollector) -> ResponseRules {
+    let mut meaning = spec.optional("delivered").and_then(|node| delivered(node, errors)).unwrap_or_default();
     if let Some(node) = spec.optional("refused") {
-        meaning.refused = statuses(node, report);
+        meaning.refused = statuses(node, errors);
         let mut delivered = meaning.delivered.iter().flat_map(|statuses| &statuses.0);
         let covers_refused = |all: &RangeInclusive<u16>| {
             meaning
@@ -21,7 +21,7 @@ pub(super) fn meaning(spec: &mut MappingReader<'_>, report: &mut ErrorCollector)
                 .any(|refused| all.contains(refused.start()) && all.contains(refused.end()))
         };
         if meaning.field.is_none() && delivered.any(covers_refused) {
-            report.add(
+            errors.add(
                 node.place,
                 "a status is both `delivered` and `refused`",
                 "remove it from one of the two lists".to_owned(),
@@ -31,16 +31,16 @@ pub(super) fn meaning(spec: &mut MappingReader<'_>, report: &mut ErrorCollector)
     meaning
 }
 
-fn delivered(node: &Yaml, report: &mut ErrorCollector) -> Option<ResponseRules> {
+fn delivered(node: &Yaml, errors: &mut ErrorCollector) -> Option<ResponseRules> {
     if !matches!(node.value, Value::Mapping(_)) {
-        return Some(ResponseRules { delivered: Some(statuses(node, report)), ..ResponseRules::default() });
+        return Some(ResponseRules { delivered: Some(statuses(node, errors)), ..ResponseRules::default() });
     }
-    let mut fields = MappingReader::new(node, "`delivered`", report)?;
+    let mut fields = MappingReader::new(node, "`delivered`", errors)?;
     let delivered =
-        fields.optional("status").map_or_else(|| StatusCodeSet(vec![SUCCESS]), |it| statuses(it, report));
-    let name = fields.required("field", "ok").and_then(|node| fields::text(node, report));
-    let equals = fields.optional("equals").and_then(|node| fields::text(node, report)).unwrap_or("true");
-    fields.finish(report);
+        fields.optional("status").map_or_else(|| StatusCodeSet(vec![SUCCESS]), |it| statuses(it, errors));
+    let name = fields.required("field", "ok").and_then(|node| fields::text(node, errors));
+    let equals = fields.optional("equals").and_then(|node| fields::text(node, errors)).unwrap_or("true");
+    fields.finish(errors);
     let field = JsonFieldCondition {
         pointer: format!("/{}", name?.trim_start_matches('/')),
         equals: equals.to_owned(),
@@ -49,7 +49,7 @@ fn delivered(node: &Yaml, report: &mut ErrorCollector) -> Option<ResponseRules> 
 }
 
 /// Reads one status or a list of them.
-fn statuses(node: &Yaml, report: &mut ErrorCollector) -> StatusCodeSet {
+fn statuses(node: &Yaml, errors: &mut ErrorCollector) -> StatusCodeSet {
     let items = match &node.value {
         Value::Sequence(items) if !items.is_empty() => items,
         _ => std::slice::from_ref(node),
@@ -58,7 +58,7 @@ fn statuses(node: &Yaml, report: &mut ErrorCollector) -> StatusCodeSet {
     let read = |item: &Yaml| {
         item.text()
             .and_then(parse_status)
-            .or_else(|| fields::expected(item.place, wanted, &item.value, report))
+            .or_else(|| fields::expected(item.place, wanted, &item.value, errors))
     };
     StatusCodeSet(items.iter().filter_map(read).collect())
 }
