@@ -55,8 +55,11 @@ const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 /// 2000.
 const TIME_MS_MIN: i64 = 978_307_200_000;
 
-/// Added to the error about a late reading that has come from another address.
-const AFTER_FORWARDING: &str = ". Another object has forwarded it, and in a backlog one sender can close the \
+/// The remedies for a late reading.
+const AFTER_SILENCE: &str = "a timer has closed it, so set `with_silence` above the longest pause or outage, and skip repeated readings";
+const AFTER_READING: &str = "if uploads overlap, skip the readings that you have seen; else raise the lateness or \
+    handle `WindowError::Late`";
+const AFTER_FORWARDING: &str = "another object has forwarded it, and in a backlog one sender can close the \
     windows before the others arrive. Use the recipe \"A total over several devices\" in \
     docs/guide/windows.md";
 
@@ -320,17 +323,16 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
 
         let spans = self.calendar.spans_at(time_ms, zone);
         if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
-            let remedy = if time.is_some() && state.has_run_on(self.calendar.step_ms()) {
-                "a timer has closed it, so set `with_silence` above the longest pause or outage, and skip \
-                 repeated readings"
-            } else {
-                "if uploads overlap, skip the readings that you have seen; else raise the lateness or handle \
-                 `WindowError::Late`"
+            let is_after_silence = time.is_some() && state.has_run_on(self.calendar.step_ms());
+            let remedy = match (is_after_silence, is_forwarded(context)) {
+                (true, true) => &format!("{AFTER_SILENCE}; {AFTER_FORWARDING}"),
+                (true, false) => AFTER_SILENCE,
+                (false, true) => AFTER_FORWARDING,
+                (false, false) => AFTER_READING,
             };
-            let cause = if is_forwarded(context) { AFTER_FORWARDING } else { "" };
             return Err(WindowError::Late(format!(
                 "the reading of {} is late, and no retry can count it: `{}` has closed the window \
-                 that ends at {}; {remedy}{cause}",
+                 that ends at {}; {remedy}",
                 text(time_ms, zone),
                 self.name,
                 text(closed.end, zone)

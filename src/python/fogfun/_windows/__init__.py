@@ -219,9 +219,10 @@ class Windows(ValueSpec):
         self._advance(context, state, clock, grace=0 if time is None else self._silence)
 
     def _remedy_for_late(self, context: CallContext, state: _State, time: Any) -> str:
-        remedy = _AFTER_SILENCE if time is not None and self._has_run_on(state) else _AFTER_READING
-        is_forwarded = is_from_function(context) and context.caller != context.address
-        return f"{remedy}. {_AFTER_FORWARDING}" if is_forwarded else remedy
+        remedies = [_AFTER_SILENCE] if time is not None and self._has_run_on(state) else []
+        if is_from_function(context) and context.caller != context.address:
+            remedies.append(_AFTER_FORWARDING)
+        return ". ".join(remedies) or _AFTER_READING
 
     def _has_run_on(self, state: _State) -> bool:
         """Whether the timer has moved the clock last. A reading would have opened a window at its time."""
