@@ -112,8 +112,7 @@ pub(crate) fn on_socket_request(name: &TypeName, request: &SocketRequest) {
         SocketRequest::Connect { .. } | SocketRequest::Open { .. } => log::debug!("session: {name} connects"),
         SocketRequest::Close { .. } => log::debug!("session: {name} closes its connection"),
         SocketRequest::Reached { is_reached: true } => log::debug!("session: {name} is established"),
-        SocketRequest::Reached { is_reached: false } => log::debug!("session: {name} cannot reach its peer"),
-        SocketRequest::Transmit { .. } | SocketRequest::Read { .. } => {}
+        SocketRequest::Reached { .. } | SocketRequest::Transmit { .. } | SocketRequest::Read { .. } => {}
     }
 }
 
