@@ -35,7 +35,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::limits::SizeLimits;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt, CallNumber, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::RequestExtension;
@@ -53,7 +52,7 @@ use fogfun_core::wiring::Wiring;
 use self::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestValidity};
 use self::breaker::{CircuitBreaker, UrlHealthSignal};
 use self::budget::CallBudget;
-use self::extra_calls::{EXTRA_FACTOR, permits_with_extra};
+use self::extra_calls::permits_with_extra;
 use self::history::CrashSuspicion;
 use self::methods::MethodStatsTable;
 pub(super) use self::replies::HandledMessages;
@@ -137,6 +136,8 @@ struct UrlBreaker {
     /// How many calls may run at once.
     permits: usize,
     permits_with_extra: usize,
+    /// How many replies in a row have asked for [extra calls](extra_calls).
+    requests_for_extra: u32,
     down_since: Option<Instant>,
     /// When a request other than a probe was last answered.
     answered: Option<Instant>,
@@ -211,6 +212,7 @@ impl RemoteCalls {
             breaker,
             permits,
             permits_with_extra: permits_with_extra(permits, workers),
+            requests_for_extra: 0,
             down_since: None,
             answered: None,
             last_error: None,
@@ -330,8 +332,10 @@ impl RemoteCalls {
             return NextAction::Nothing;
         }
 
-        let usual_bytes = context.config.limits.usual_reply_bytes;
-        let bounds = function.reply_bounds(usual_bytes, &context.config.limits.sizes);
+        let bounds = ReplyBounds {
+            usual_bytes: function.reply_growth.room_bytes().max(context.config.limits.usual_reply_bytes),
+            body_bytes_max: function.config.body_bytes_max(&context.config.limits.sizes),
+        };
         // Reserves room for the reply. One call is always allowed, because only replies free memory.
         let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(MemoryShare::Call));
         if self.calls.in_flight() > 0 && room < reply_bytes {
@@ -358,11 +362,8 @@ impl RemoteCalls {
             batch.probe.get_or_insert(ProbePurpose::Availability);
         }
 
-        let extra_bounds = function.reply_bounds(usual_bytes / EXTRA_FACTOR, &context.config.limits.sizes);
         let is_extra = self.is_extra(context.index);
-        let bounds = if is_extra { extra_bounds } else { bounds };
-        self.calls.batch(context.index).is_extra = is_extra;
-
+        self.calls.batch(context.index).sizes.is_extra = is_extra;
         match self.request(context) {
             Ok(body) => {
                 let spare_bytes = context.account.share(MemoryShare::CallsWithoutFold);
@@ -427,11 +428,11 @@ impl RemoteCalls {
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
         let kind = batch.call_kind();
-        let is_extra = batch.is_extra;
+        let is_extra = batch.sizes.is_extra;
         self.budget.begin(function.breaker, batch.sizes.budget_bytes());
         let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
-        let bytes = (body.len() + batch.sizes.room_bytes).min(context.account.share(MemoryShare::Call));
+        let bytes = (body.len() + batch.sizes.reserved_bytes()).min(context.account.share(MemoryShare::Call));
         let number = CallNumber(self.calls.begin(context.index, bytes));
         context.outputs.request(ShellRequest::Call(CallAttempt {
             number,
@@ -512,13 +513,6 @@ impl RemoteCalls {
 impl RemoteType {
     fn is_program(&self) -> bool {
         self.config.is_program()
-    }
-
-    fn reply_bounds(&self, usual_bytes: usize, sizes: &SizeLimits) -> ReplyBounds {
-        ReplyBounds {
-            usual_bytes: self.reply_growth.room_bytes().max(usual_bytes),
-            body_bytes_max: self.config.body_bytes_max(sizes),
-        }
     }
 
     /// The deadline of the addresses that wait for this function to declare its states.

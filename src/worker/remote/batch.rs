@@ -35,8 +35,6 @@ pub(super) struct CallProgress {
     pub(super) envelopes: u32,
     /// Whether the last request has carried an operator's call.
     pub(super) is_operator_call: bool,
-    /// Whether the last request was an [extra call](super::extra_calls).
-    pub(super) is_extra: bool,
     pub(super) split: BatchSplit,
     pub(super) sizes: CallSizes,
     /// The version of the function's state declarations from which the request was built.
@@ -103,7 +101,6 @@ impl CallProgress {
             permit: None,
             envelopes: 0,
             is_operator_call: false,
-            is_extra: false,
             split: BatchSplit::default(),
             sizes: CallSizes::default(),
             specs_version: 0,

@@ -6,9 +6,9 @@
 //!
 //! | event | consequence |
 //! |---|---|
-//! | a small reply says that the program takes extra calls | its function and its URL get more permits |
+//! | many small replies in a row ask for extra calls | the URL and their functions get more permits |
 //! | any other outcome | they get their usual permits again |
-//! | a call blocks | the program declines the extra calls that wait, which keep their place in the queue |
+//! | a call blocks, or has a large reply | the program declines the extra calls, which keep their turn |
 //!
 //! Invariant: a call that is not extra was within the usual limits when it was sent, counting all extra calls
 //! in flight. So no more calls run at once than without extra calls.
@@ -21,9 +21,12 @@ use super::breaker::UrlHealthSignal;
 use crate::call_context::{CallContext, NextAction};
 use crate::instances::{InstanceIndex, SchedulingState};
 
-/// How many times as many calls may be in flight. An extra call reserves that much less room for its reply,
-/// so together they need the same memory. Measured: see benches/README.md.
+/// How many times as many calls may be in flight. The memory for an extra call's reply is counted at that
+/// fraction, so together they take the same. The program sends at most one large reply among them.
 pub(super) const EXTRA_FACTOR: usize = 4;
+/// How many replies in a row must ask for extra calls. Chosen: twice `CALLS_MAX`, so that a program whose
+/// calls often block or are large gets none to decline.
+const REQUESTS_MIN: u32 = 256;
 /// Extra calls raise the calls in flight to a process to at most this number. After a crash, the supervisor
 /// repeats all of them one by one.
 const CALLS_MAX: usize = 128;
@@ -51,15 +54,12 @@ impl RemoteCalls {
         let batch = self.calls.batch(index);
         let function = &mut self.types[batch.function.0];
         let url = &mut self.breakers[function.breaker];
-        let permits = match outcome {
-            CallOutcome::Answered { takes_extra_calls: true, body, .. }
-                if batch.sizes.request_bytes + body.len() <= CALL_BYTES_MAX =>
-            {
-                url.permits_with_extra
-            }
-            _ => url.permits,
-        };
+        let asks_for_extra = matches!(outcome, CallOutcome::Answered { takes_extra_calls: true, body, .. }
+            if batch.sizes.request_bytes + body.len() <= CALL_BYTES_MAX);
+        url.requests_for_extra = if asks_for_extra { url.requests_for_extra.saturating_add(1) } else { 0 };
 
+        let permits =
+            if url.requests_for_extra >= REQUESTS_MIN { url.permits_with_extra } else { url.permits };
         function.permits.resize(permits);
         url.breaker.resize(permits);
     }

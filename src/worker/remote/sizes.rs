@@ -11,6 +11,7 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::specs::StateSpecs;
 use fogfun_core::state::base::BaseRead;
 
+use super::extra_calls::EXTRA_FACTOR;
 use crate::call_context::CallContext;
 use crate::instances::Instance;
 use crate::large_states::{StateSize, is_near_limit};
@@ -25,6 +26,8 @@ pub(super) struct CallSizes {
     pub(super) room_bytes: usize,
     /// Whether an earlier reply did not fit, so that the call needs the endpoint's full limit.
     needs_all_room: bool,
+    /// Whether the latest call is an [extra one](super::extra_calls).
+    pub(super) is_extra: bool,
 }
 
 /// The bounds of the memory that a call reserves for its reply.
@@ -76,7 +79,12 @@ impl CallSizes {
     /// The memory that the call is charged in the [budget](super::budget): the room for the reply, plus twice
     /// the request, whose states and messages are in memory both encoded and decoded.
     pub(super) fn budget_bytes(&self) -> usize {
-        2 * self.request_bytes + self.room_bytes
+        2 * self.request_bytes + self.reserved_bytes()
+    }
+
+    /// The memory that is set aside for the reply.
+    pub(super) fn reserved_bytes(&self) -> usize {
+        if self.is_extra { self.room_bytes / EXTRA_FACTOR } else { self.room_bytes }
     }
 
     /// Notes that a reply was too long. Returns whether a retry will accept a longer one.

@@ -30,6 +30,9 @@ _READ_BYTES = 64 * 1024
 _REPLIES_HELD_MAX = 12
 # That half while the node sends extra calls.
 _EXTRA_REPLIES_HELD_MAX = 48
+# The node sets only a little memory aside for the reply to an extra call. So after a longer reply than this,
+# the program declines such calls.
+_EXTRA_REPLY_BYTES_MAX = 32 * 1024
 _FRAME_HEAD = struct.Struct("<3xQ")
 _REPLY_HEAD = struct.Struct("<cIQ")
 
@@ -53,6 +56,7 @@ class Link:
         self._unblocked_kind = b"Q" if os.environ.get(_EXTRA_CALLS_VARIABLE) == _VERSION else b"R"
         self.extra: set[int] = set()
         """The numbers of the extra calls that have not begun."""
+        self.is_last_reply_large = False
         self._replies: deque[bytes] = deque()
         self._sending = threading.Lock()
 
@@ -94,6 +98,7 @@ class Link:
             body = report(error)
             kind = b"E"
         self._awaited.discard(number)
+        self.is_last_reply_large = len(body) > _EXTRA_REPLY_BYTES_MAX
         self._replies.append(_REPLY_HEAD.pack(kind, len(body), number) + body)
         if len(self._replies) >= held_max:
             self.flush()

@@ -9,7 +9,7 @@ quick call wakes no thread. But a function may block:
 - A function type whose recent calls were slow gets a thread for each call at once.
 
 The node bounds the calls in flight, and so the threads. An extra call beyond that bound gets no thread: the
-reader runs it if no other call is running, and otherwise declines it.
+reader runs it if no other call is running and the last reply was small, and otherwise declines it.
 """
 
 from __future__ import annotations
@@ -68,7 +68,8 @@ class OnThreads:
         while self._waiting:
             number, call = self._waiting.popleft()
             is_slow = self._scores and self._scores.get(_type_of(call), 0) > _SLOW_SCORE
-            if is_slow or (self._blocking and number in self._link.extra):
+            declines_extra = self._blocking or self._link.is_last_reply_large
+            if is_slow or (declines_extra and number in self._link.extra):
                 self._move_to_thread(number, call)
                 continue
 

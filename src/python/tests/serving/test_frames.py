@@ -141,6 +141,10 @@ class ExtraCalls(OnThreads):
         self.kinds = {number: reply[:1] for number, reply in found.items()}
         return {number: re.sub(b"^Q", b"R", reply) for number, reply in found.items()}
 
+    def test_extra_calls_are_declined_after_a_large_reply(self) -> None:
+        self.ask(frame({1: call(b"x" * 40_000), 2: call(b"behind"), 3: call(b"usual")}, extra=(1, 2)), 3)
+        self.assertEqual([number for number, kind in self.kinds.items() if kind == b"D"], [2])
+
     def test_extra_calls_are_declined_while_another_call_blocks(self) -> None:
         self.ask(frame({1: call(b"wait"), 2: call(b"behind"), 3: call(b"usual")}, extra=(1, 2)), 2)
         self.assertEqual(self.kinds, {2: b"D", 3: b"R"})

@@ -2,7 +2,9 @@
 
 use super::*;
 
-const IDS: usize = 200;
+const IDS: usize = 500;
+/// The replies that must ask for extra calls before the worker sends any.
+const REQUESTS_MIN: usize = 256;
 
 /// A worker with the memory of a Raspberry Pi 3B+, whose ids are all known to be quick.
 fn busy_bench(endpoint: &mut Endpoint, text: &str) -> Bench {
@@ -46,8 +48,12 @@ fn a_program_gets_four_times_the_calls_in_the_same_memory_once_it_asks() {
     assert_eq!(in_flight(&bench), (24, 0));
     let usual_bytes = bench.workers[0].remote.calls().memory_bytes();
 
+    answer_unblocked(&mut bench, &mut endpoint, REQUESTS_MIN - 1);
+    assert_eq!(in_flight(&bench), (24, 0));
+
     answer_unblocked(&mut bench, &mut endpoint, 60);
     assert_eq!(in_flight(&bench), (0, 96));
+    assert!(bench.calls.iter().all(|(_, call)| call.reply_bytes_max == Some(512 * 1024)));
     assert!(bench.workers[0].remote.calls().memory_bytes() < usual_bytes + usual_bytes / 100);
 }
 
@@ -55,16 +61,16 @@ fn a_program_gets_four_times_the_calls_in_the_same_memory_once_it_asks() {
 fn large_calls_get_no_extra_ones() {
     let mut endpoint = endpoint();
     let mut bench = busy_bench(&mut endpoint, &"x".repeat(9_000));
-    answer_unblocked(&mut bench, &mut endpoint, 60);
+    answer_unblocked(&mut bench, &mut endpoint, REQUESTS_MIN + 60);
     assert_eq!(in_flight(&bench), (24, 0));
 }
 
 #[test]
 fn declined_calls_go_first_within_the_usual_limit_and_count_once() {
-    for answered in [1, 10, 60] {
+    for answered in [0, 10, 60] {
         let mut endpoint = endpoint();
         let mut bench = busy_bench(&mut endpoint, "count");
-        answer_unblocked(&mut bench, &mut endpoint, answered);
+        answer_unblocked(&mut bench, &mut endpoint, REQUESTS_MIN + answered);
 
         // The first call blocks, and the program declines all extra ones behind it.
         let mut declined = Vec::new();
