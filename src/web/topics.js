@@ -40,7 +40,11 @@ function joinEgresses({ places, wires }) {
         const senders = wires.filter(({ to }) => to === key).map(({ from }) => from);
         return JSON.stringify([trouble, senders]);
     });
-    const outputs = groups.map((group) => ({ ...group[0], ...labelOf(group.map(({ topic }) => topic)) }));
+    const outputs = groups.map((group) => {
+        const topics = group.map(({ topic }) => topic);
+        const hasSender = wires.some(({ to }) => to === group[0].key);
+        return { ...group[0], ...(hasSender ? labelOf(topics) : labelOfUnused(topics)) };
+    });
 
     const outputKeys = new Map(groups.flatMap((group) => group.map(({ key }) => [key, group[0].key])));
     const redirected = wires.map((wire) => ({ ...wire, to: outputKeys.get(wire.to) ?? wire.to }));
@@ -68,6 +72,12 @@ function labelOf(topics) {
         return { label: `${parent}…`, detail: listed(topics.map((topic) => topic.slice(parent.length))) };
     }
     return { label: first, detail: `and ${listed(others)}` };
+}
+
+/** The node learns which function sends to an output only from its first result. */
+function labelOfUnused(topics) {
+    if (topics.length === 1) return { label: topics[0], detail: "an output with no result yet" };
+    return { label: `${topics.length} outputs with no result yet`, detail: listed(topics) };
 }
 
 function listed(topics) {

@@ -600,6 +600,18 @@ promise("long topics keep distinct labels, and break after a slash on a phone", 
     assert.equal(Math.max(...linesOfLevels), 1);
 });
 
+promise("outputs without a result say so", { day: "quiet" }, async ({ board, page, open }) => {
+    const output = (_, i) => ({ key: `out:${i}`, name: `a/o${i}`, topic: `t${i}/x` });
+    for (const [count, text] of [[1, "an output with no result yet"], [12, "12 outputs with no result yet"]]) {
+        const places = [{ key: "in:a/in", name: "a/in" }, { key: "fn:a/f", name: "a/f" }, ...Array.from({ length: count }, output)];
+        const now = { ...board.now(), flow: { places, wires: [{ from: "in:a/in", to: "fn:a/f", a_minute: 1, total: 1 }] } };
+        board.now = () => now;
+        await page.goto("about:blank");
+        await open();
+        await sees(page, text);
+    }
+});
+
 promise("the detail of a failure stands below its headline", { day: "trouble" }, async ({ board, page, open }) => {
     const parts = { headline: "Too hot", detail: "(app.py, line 9)" };
     const now = board.now();
