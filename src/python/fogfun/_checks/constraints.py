@@ -1,14 +1,19 @@
-"""Finds Pydantic's constraints on the parameters of inputs. They have an effect only in a model."""
+"""Finds Pydantic's constraints on the parameters of inputs. They have an effect only in a model.
+
+It also finds FogFun's `Field` in such a model.
+"""
 
 from __future__ import annotations
 
 from typing import Any, Iterator, Literal, get_args, get_origin
 
 from .._application.app import App, classes_of
+from .._classes.fields import FieldOptions
 from .._classes.methods import Method
 from .._codecs.annotations import model_type_of
 from .._codecs.hints import evaluate
 from .._codecs.outside import OutsideCodecs
+from .._values.plain import is_model
 
 _RECORD_KINDS = ("topic", "kafka", "message", "request")
 
@@ -32,6 +37,20 @@ def _in_method(method: Method) -> Iterator[str]:
                 f"{marks[0].place}: {method.title} ignores Pydantic's constraints on `{parameter.name}`."
                 " Declare it as a field of a `BaseModel`, and use that model as the payload"
             )
+        for attribute in _with_our_field(evaluate(parameter.annotation, method.globals)):
+            yield (
+                f"{marks[0].place}: the default of `{attribute}` is FogFun's `Field`, which a model does not"
+                " understand. Write `pydantic.Field`"
+            )
+
+
+def _with_our_field(hint: Any) -> Iterator[str]:
+    """Both packages have a `Field`, and a model takes ours for an ordinary default."""
+    if isinstance(hint, type) and is_model(hint):
+        fields = getattr(hint, "model_fields", {}).items()
+        yield from (f"{hint.__name__}.{name}" for name, it in fields if isinstance(it.default, FieldOptions))
+    for part in get_args(hint):
+        yield from _with_our_field(part)
 
 
 def _has_constraint(annotation: Any, names: dict[str, Any]) -> bool:

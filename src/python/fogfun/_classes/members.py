@@ -195,6 +195,8 @@ def _check_default(default: Any, codec: Codec) -> None:
             raise TypeError(f"it must be {codec.description}: for `None`, add `| None` to the type") from None
     if isinstance(default, dataclasses.Field):
         raise TypeError("write the default itself, such as `= []`: each id gets its own copy")
+    if type(default).__module__ == "pydantic.fields":
+        raise TypeError("this is Pydantic's `Field`: write the default itself, or use `fogfun.Field`")
     if hasattr(default, "__missing__"):
         raise TypeError(
             f"a `{type(default).__name__}` would come back as a plain `dict`: write `= {{}}`, and use `get`"

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import sys
+from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
@@ -99,8 +100,10 @@ class StrictCodecs(StoredCodecs):
                 raise Mismatch(codec.description, value, "an answer must have exactly the declared class")
 
             plain = codec.dump(value)
-            if codec.load(plain) != value:
-                raise Mismatch("a model that reads its own JSON back unchanged", value, "use a dataclass")
-            return plain
+            with suppress(Invalid):
+                if codec.load(plain) == value:
+                    return plain
+            remedy = "use an `alias` for both directions, or a dataclass"
+            raise Mismatch("a model that reads its own JSON back unchanged", value, remedy)
 
         return codec._replace(dump=dump)

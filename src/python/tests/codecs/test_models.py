@@ -204,6 +204,18 @@ class Models(unittest.TestCase):
         with self.assertRaisesRegex(TypeError, "reads its own JSON back"):
             harness(("(alias=", "(0, validation_alias=")).call("home/room", "a", "ask_object")
 
+    def test_an_answer_that_cannot_be_read_back_says_so(self) -> None:
+        edits = [("(alias=", "(serialization_alias="), ('{"PM2.5": 500,', '{"dust": 500,')]
+        with self.assertRaisesRegex(TypeError, "reads its own JSON back.*use an `alias`"):
+            harness(*edits).call("home/room", "a", "ask_object")
+
+    def test_the_field_of_the_other_package_is_named(self) -> None:
+        with self.assertRaisesRegex(Exception, "this is Pydantic's `Field`"):
+            harness(("    result =", "    n: int = pydantic.Field(0)\n    result ="))
+
+        app = load(APP, ("    day: date\n", "    day: date\n    n: int = Field(0)\n"), postponed=False)
+        self.assertIn("the default of `Air.n` is FogFun's `Field`", review(app))
+
     def test_the_stored_arguments_of_a_continuation_are_declared(self) -> None:
         methods = declarations(load(APP, postponed=False))["classes"]["home/room"]["methods"]
         self.assertEqual([it["type"] for it in methods["answered"]["parameters"]], [["Any"], ["int"]])
