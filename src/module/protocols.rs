@@ -1,4 +1,4 @@
-//! The list of protocols. CONTRIBUTING.md has the steps for a new one.
+//! The list of protocols. docs/internals/connectors.md has the steps for a new one.
 //!
 //! MQTT and schedules are in `kinds` instead, because reading their documents depends on other documents and
 //! on the board's limits.

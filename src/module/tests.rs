@@ -20,6 +20,7 @@ mod http_requests;
 mod ignored_keys;
 mod kafka;
 mod kafka_offsets;
+mod line;
 mod pasted;
 mod plug_ins;
 mod schedules;

@@ -17,7 +17,7 @@
 //!
 //! Invariant: a connector sends and acknowledges nothing of an epoch before the epoch is committed.
 //!
-//! CONTRIBUTING.md has the steps for a new kind,
+//! docs/internals/connectors.md has the steps for a new kind, and
 //! docs/internals/decisions/0018-one-seam-for-connectors.md the reasons.
 
 mod descriptions;
