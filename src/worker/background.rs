@@ -60,6 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
         }
 
+        // No timer is overdue, so the burst is over.
         self.overtaking.reset();
     }
 
@@ -191,6 +192,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 Err(_) => return self.expiry.abandon_round(),
             }
         }
+    }
+
+    /// Runs a step that rewrites stored timers or states outside any call, and discards what depends on them:
+    /// the lanes hold positions in the old firing order, and the journal's baselines hold the old values.
+    pub(super) fn run_rewriting_pass(&mut self, step: impl FnOnce(&mut Self)) {
+        step(self);
+        self.overtaking.reset();
+        self.journal.outdate_baselines();
     }
 
     /// When the running migration takes its next step. `None` while the node stops: the next start resumes

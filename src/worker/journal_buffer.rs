@@ -211,8 +211,9 @@ impl JournalBuffer {
         self.last_calls.get(&hash).map(|last| last.runtime_ms)
     }
 
-    /// Makes the journal snapshot each address's states again. Call it when a state changes outside a
-    /// recorded call.
+    /// Makes the journal snapshot each address's states again. Call it when a state or timer changes
+    /// outside a recorded call: by an operator's command, by a pass over storage, or during a gap. Also call
+    /// it when the journal is erased, and the old baselines with it.
     pub(crate) fn outdate_baselines(&mut self) {
         self.generation = self.generation.wrapping_add(1);
     }

@@ -254,34 +254,64 @@ impl InvocationMonitor for NoMonitor {
 /// timeout.
 pub struct Worker<B, N> {
     config: WorkerConfig,
+    /// Is told of each invocation, so that the next start knows which message killed the process.
     monitor: N,
+    /// Whether the worker serves an offline command, catches up, runs or stops.
     lifecycle: Lifecycle,
+    /// What the shell must do next. It holds back whatever reveals an epoch that is not yet committed.
     outputs: OutputQueue,
+    /// The working epoch and the one in flight. A part that changes stored data marks the epoch dirty here,
+    /// or no cut is asked for.
     epochs: EpochTracker,
+    /// The LMDB base, and the newer values that shadow it until the next fold.
     storage: Storage<B>,
+    /// The bound on memory and its watermarks. A part that holds memory must be in `memory_used`.
     account: MemoryAccount,
+    /// Bounds the ids with waiting messages, whose memory no fold can free.
     admission: AdmissionControl,
+    /// How the queues have grown or shrunk. Only `status` reads it.
     lateness: LatenessTracker,
+    /// Positions in the firing order of `timers`. They stay valid only if they learn of each new timer, and
+    /// of each [pass that moves timers](Self::run_rewriting_pass).
     overtaking: TimerOvertaking,
+    /// The ids in memory, with their mailboxes and cached states, and whose turn it is.
     instances: Instances,
+    /// The embedded functions, one for each type. An instance caches its index into this table.
     functions: FunctionTable,
+    /// The channels to the other workers, and the messages that wait for their credit.
     channels: WorkerChannels,
+    /// The ingresses and egresses that run on this worker, with their backlogs.
     connectors: Connectors,
+    /// The delayed messages, in firing order.
     timers: Timers,
+    /// The asynchronous operations whose outcome is not delivered yet.
     operations: AsyncOperations,
+    /// An operator's requests that wait for the answers of objects.
     open_requests: PendingObjectRequests,
+    /// The classes whose failing messages `dlq add` still turns into dead letters, and until when.
     set_aside_orders: SetAsideDeadlines,
+    /// The dead letters, in bounded groups. A full group may close the intake.
     dead_letters: DeadLetters,
+    /// The calls to functions in other processes. Their messages stay in `instances` until the reply is
+    /// applied.
     remote: RemoteCalls,
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
     /// waits for it. Each is removed when its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
+    /// The ids that are suspended because a stored value exceeds the present limit on sizes.
     too_large: OversizedIds,
+    /// The states that are near their limit. Only `status` reads it.
     large_states: LargeStates,
+    /// The function types whose answers come after their questions have ended.
     late_answers: LateAnswerWatch,
+    /// The calls of embedded functions that helper processes compute.
     offload: OffloadedCalls,
+    /// The recorded calls, until their epoch is committed. A replay starts from a baseline of an id's states
+    /// and timers, so whatever changes those outside a call must call `outdate_baselines`.
     journal: JournalBuffer,
+    /// The sweep that deletes expired entries from the base.
     expiry: ExpirySweeper,
+    /// Present from the start until a downtime that is learned later has been subtracted from the timers.
     downtime: Option<Box<DowntimeAdjustment>>,
     passes: StoragePasses,
 }
@@ -508,18 +538,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.instances.retry(now, |_| true);
         self.withdraw_late_requests(now);
         if self.poll_downtime_timeout().is_some_and(|due| due <= now) {
-            self.subtract_downtime(now);
-            self.overtaking.reset();
-            self.journal.outdate_baselines();
+            self.run_rewriting_pass(|worker| worker.subtract_downtime(now));
         }
         self.remote.handle_timeout(now, &mut self.instances);
         if self.expiry.poll_timeout().is_some_and(|due| due <= now) {
             self.sweep(now);
         }
         if self.poll_migration_timeout().is_some_and(|due| due <= now) {
-            self.with_migrator(now, |migrator, context| migrator.step(context));
-            self.overtaking.reset();
-            self.journal.outdate_baselines();
+            self.run_rewriting_pass(|worker| {
+                worker.with_migrator(now, |migrator, context| migrator.step(context))
+            });
         }
         self.handle_connector_timeouts(now);
         self.settle(now);
@@ -637,29 +665,41 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes));
     }
 
-    /// Does the housekeeping after each input and run: grants credit, opens or closes the intake, flushes
-    /// connectors and channels, and reports the worker's activity.
+    /// Does the housekeeping after each input and run. The steps that add work come first, then those that
+    /// measure it, and the report is last, because the node decides on a cut from it alone.
     fn settle(&mut self, now: Instant) {
+        // A catch-up decides which timers are released, so it precedes them. Both may post to connectors.
         self.advance_catch_up(now);
         if self.timers.waits_for_room() {
             self.fire_timers(now);
         }
 
+        // Releasing an egress sends it an update, which the flush delivers. The flush also brings the size
+        // of each outbox up to date, so the backlogs refill them next. Only then are their loads final.
         self.release_waiting_egresses(now);
         self.flush_connectors(now);
         self.advance_backlogs(now);
         self.connectors.report_outbox_loads(now, &self.config, &mut self.channels);
 
+        // The intake depends on the memory that the steps above have taken, and on whether a backlog is full.
         self.balance_memory(now);
         self.observe_lateness(now);
 
+        // Any step above may have sent to another worker, and credit depends on the balanced account.
         let has_room = !self.channels.is_empty() && self.has_room();
         self.channels.flush(has_room, &mut self.outputs);
+
+        // A slow call may make the epoch dirty. The journal's entries must then wait for its commit.
         self.remote.watch_delays(now, &self.instances, &mut self.epochs);
         if self.epochs.uncommitted().is_none() {
             self.journal.flush(&mut self.outputs);
         }
 
+        self.report_activity(now);
+    }
+
+    /// Tells the node what this worker has done and waits for, so that it can decide on the next cut.
+    fn report_activity(&mut self, now: Instant) {
         let is_stopping = self.lifecycle.is_stopping();
         let (sent, handled) = self.channels.traffic();
         let activity = WorkerActivity {
