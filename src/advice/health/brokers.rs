@@ -237,13 +237,14 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
              dead letter. To automate that, set `refused` or `giveUpAfter` (`give_up_after` in \
              Python and Rust)."
         }
-        _ if connector.flink.is_some() => {
+        AlarmKind::KafkaWaits if connector.flink.is_some() => {
             "Run `fogfun flink files`, which creates the topics, or check the user's rights at Kafka. Nothing is lost."
         }
-        _ => {
+        AlarmKind::KafkaWaits => {
             "Check the topic and the user's rights at Kafka. The node retries automatically, and \
              nothing is lost."
         }
+        _ => GENERAL_ADVICE,
     };
     Some(advice)
 }
@@ -258,3 +259,47 @@ pub(super) fn check_gaps(status: &Status) -> Vec<Problem> {
 
 const GAP_ADVICE: &str = "The node cannot read those records any more. Increase the topic's retention, and \
     accept the loss while the node runs.";
+
+/// For a kind that no connector reports today. A new kind needs an arm in `advice_for`.
+const GENERAL_ADVICE: &str = "Look for the cause in the node's log.";
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The kinds of all `ConnectorProblem`s that the connectors build.
+    const REPORTED: [AlarmKind; 13] = [
+        AlarmKind::HttpFailing,
+        AlarmKind::HttpHeld,
+        AlarmKind::KafkaBatch,
+        AlarmKind::KafkaGap,
+        AlarmKind::KafkaQuota,
+        AlarmKind::KafkaShrunk,
+        AlarmKind::KafkaTransaction,
+        AlarmKind::KafkaWaits,
+        AlarmKind::OtherKind,
+        AlarmKind::Restored,
+        AlarmKind::ResultsHeld,
+        AlarmKind::ResultsLate,
+        AlarmKind::ResultsRefused,
+    ];
+
+    fn lasting_advice(kind: AlarmKind) -> &'static str {
+        advice_for(kind, &ConnectorStatus::default(), GRACE_MS).unwrap()
+    }
+
+    #[test]
+    fn each_kind_that_a_connector_reports_has_its_own_advice() {
+        let mut seen = BTreeSet::from([GENERAL_ADVICE]);
+        for kind in REPORTED {
+            assert!(seen.insert(lasting_advice(kind)), "{kind} has no advice of its own");
+        }
+    }
+
+    #[test]
+    fn an_alarm_that_is_not_listed_gets_no_advice_about_kafka() {
+        assert_eq!(lasting_advice(AlarmKind::BrokerSilent), GENERAL_ADVICE);
+    }
+}
