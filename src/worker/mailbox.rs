@@ -638,4 +638,4 @@ pub(super) fn key_of(of: &Address, arrival: u64) -> Key<'_> {
 }
 
 /// Messages read from the base at a time.
-const PAGE_MESSAGES: usize = 64;
+pub(crate) const PAGE_MESSAGES: usize = 64;

@@ -10,6 +10,7 @@ mod damage;
 mod deduplication;
 mod delayed;
 mod downtime;
+mod draw;
 mod epochs;
 mod expiry;
 mod failures;

@@ -41,6 +41,15 @@ fn a_named_timer_is_cancelled_without_waiting_for_the_loop() {
 }
 
 #[test]
+fn a_named_timer_whose_call_runs_is_awaited() {
+    let replies =
+        vec![firing(&[Some(ALARM)]), firing(&[]), listed(&[Some(BLINK), Some(ALARM)]), cancelled(1)];
+    let (output, keys) = cancel_with(replies, &["blink"]);
+    assert_outcome(&output, 0, "which was due");
+    assert_eq!(keys, [KEY]);
+}
+
+#[test]
 fn a_call_that_does_not_end_is_reported_and_nothing_is_cancelled() {
     let (output, keys) = cancel_with(vec![firing(&[Some(ALARM)])], &[]);
     assert_outcome(&output, 3, "has not finished the call of a timer");

@@ -60,6 +60,36 @@ fn a_single_board_starts_on_a_full_disk_and_shows_only_what_is_durable() {
 }
 
 #[test]
+fn a_start_on_a_full_disk_survives_a_power_cut_after_a_kill_at_any_operation_of_an_append() {
+    let mut new_segments = 0;
+    for epochs in 1..=14 {
+        let (disk, _, mut store) = written(epochs);
+        let first_operation = disk.operations();
+        let files = disk.names();
+        assert!(append(&mut store, vec![frame(epochs + 1)]));
+        new_segments += usize::from(disk.names() != files);
+
+        for operation in first_operation..disk.operations() {
+            let (disk, base, mut store) = written(epochs);
+            disk.plan(operation, DiskFault::Crash);
+            append(&mut store, vec![frame(epochs + 1)]);
+            disk.crash(CrashMode::KillsProcess);
+
+            // The node acts on what this start shows, so the power cut must not take it back.
+            disk.set_space(Some(disk.used()));
+            let (_, shown) = open(&disk, &base, 2).unwrap();
+            disk.crash(CrashMode::LosesUnsynced);
+
+            let (_, seen) = open(&disk, &base, 3).unwrap();
+            assert_eq!(seen.recovered.epoch, shown.recovered.epoch, "{epochs} epochs, operation {operation}");
+            assert_eq!(seen.recovered.degraded, None);
+            check(&seen);
+        }
+    }
+    assert!(new_segments > 0, "no append has begun a segment");
+}
+
+#[test]
 fn a_read_only_disk_is_a_state() {
     let (disk, base, mut store) = written(5);
     disk.set_read_only(true);

@@ -12,7 +12,9 @@ use fogfun_mqtt::record::MqttRecord;
 use fogfun_store::fake::disk::SimDisk;
 
 use super::bench::*;
+use super::draw::rounds;
 use crate::io::{Broadcast, WorkerInput};
+use crate::mailbox::PAGE_MESSAGES;
 
 /// Each message publishes a kilobyte, and the account has 64 KiB.
 fn bench(workers: usize, backlog_bytes_max: u64) -> Bench {
@@ -66,6 +68,28 @@ fn an_absent_broker_costs_storage_and_not_memory() {
         bench.restart(workers);
         assert_eq!(waiting(&mut bench), 300 * round);
         assert!(bench.statuses().iter().all(|status| status.memory_bytes < status.memory_bytes_max / 2));
+    }
+}
+
+#[test]
+fn a_backlog_of_any_length_is_whole_after_a_crash_at_any_point_of_a_fold() {
+    for mut draw in rounds(12) {
+        let mut bench = bench(draw.workers(), u64::MAX);
+        let mut published = 0;
+        for _ in 0..3 {
+            let records = draw.around("records", PAGE_MESSAGES);
+            publish(&mut bench, records, "");
+            published += records as u64;
+
+            match draw.one_of("fold", &["none", "half", "whole"]) {
+                "half" => bench.begin_fold(|at| at % 2 == 0),
+                "whole" => bench.fold(),
+                _ => {}
+            }
+            bench.restart(draw.workers());
+            assert_eq!(waiting(&mut bench), published);
+        }
+        assert_eq!(bench.drop_results(&OUT), published);
     }
 }
 

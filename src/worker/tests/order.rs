@@ -14,6 +14,7 @@ use fogfun_module::Application;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 
 use super::bench::*;
+use super::draw::rounds;
 use super::linked::*;
 use crate::io::{Broadcast, WorkerInput};
 
@@ -26,6 +27,8 @@ const DEFAULT: &str = "";
 const ONE: &str = ", oneSession: true";
 const SEPARATE: &str = ", oneSession: false";
 const OUTPUTS: [&str; 4] = ["valve", "pump", "heater", "lamp"];
+/// About as many results as a shared outbox of `start` holds, and a page of its backlogs.
+const PAGE_RESULTS: usize = 30;
 const OLDER: DataFeatures = DataFeatures::before(DataFeature::SharedOutboxes);
 
 fn yaml(of_broker: &str) -> String {
@@ -52,7 +55,6 @@ fn plant_of(yaml: &str) -> Arc<Application> {
     application(yaml, function)
 }
 
-/// A shared outbox holds about 30 results, and a page of the backlogs as many.
 fn start(yaml: &str) -> Linked {
     let limits = WorkerLimits {
         memory_bytes: 512 * 1024,
@@ -172,6 +174,34 @@ fn o3_a_crash_or_a_takeover_at_any_step_of_a_drain_keeps_the_order() {
         }
         plant.reconnect();
         assert_eq!(heard(&plant), Vec::from_iter(0..480));
+    }
+}
+
+#[test]
+fn o3_each_output_is_exact_for_any_backlog_any_workers_and_a_crash_at_any_step() {
+    for mut draw in rounds(12) {
+        let mut plant = start(&yaml(draw.one_of("broker", &[DEFAULT, ONE, SEPARATE])));
+        plant.restart(draw.workers());
+        plant.live();
+
+        let mut sent = 0;
+        for _ in 0..3 {
+            let results = draw.around("results", PAGE_RESULTS);
+            plant.cut();
+            call(&mut plant, sent..sent + results);
+            plant.live();
+            sent += results;
+            if draw.one_of("fold", &[false, true]) {
+                plant.bench.fold();
+            }
+
+            begin_drain(&mut plant);
+            step(&mut plant, draw.number("steps before the crash", 0..=12));
+            plant.restart(draw.workers());
+        }
+
+        plant.reconnect();
+        assert_each_output_is_exact(&plant, 0..sent);
     }
 }
 

@@ -14,7 +14,9 @@ use fogfun_core::value::{TypedValue, Value};
 use fogfun_module::Module;
 
 use super::bench::*;
+use super::draw::{SCHEDULES, rounds};
 use super::own_timers::follow;
+use crate::mailbox::PAGE_MESSAGES;
 
 /// Runs each line of a record or a window. `close <line>` closes a window that has this line. The ear hears
 /// any line that is not a command.
@@ -197,18 +199,9 @@ fn an_operator_drops_the_windows_with_the_other_messages() {
 
 #[test]
 fn each_window_comes_once_and_in_its_place_whatever_is_stored_between_the_calls() {
-    let schedules = [
-        "",
-        "crash",
-        "commit",
-        "commit crash",
-        "commit half-fold crash",
-        "commit fold crash",
-        "commit fold spill",
-    ];
-    for after_closing in schedules {
-        for after_one in schedules {
-            for later in schedules {
+    for after_closing in SCHEDULES {
+        for after_one in SCHEDULES {
+            for later in SCHEDULES {
                 // More windows than a page has are read from the base in parts.
                 let (record, windows) = upload(if after_one == later { 70 } else { 3 });
                 let mut meter = Meter::new("test/a");
@@ -228,5 +221,49 @@ fn each_window_comes_once_and_in_its_place_whatever_is_stored_between_the_calls(
                 );
             }
         }
+    }
+}
+
+/// Closes this many windows behind a backlog of records, and follows the schedule before any is handled.
+fn assert_windows_come_first(windows: usize, records: usize, schedule: &str) {
+    let (record, windows) = upload(windows);
+    let mut meter = Meter::new("test/a");
+    meter.send(&[&record]);
+    meter.send(&vec!["a"; records]);
+    meter.bench.commit();
+
+    meter.bench.run(0, 1);
+    follow(&mut meter.bench, schedule);
+    assert_eq!(meter.finish(), format!("{windows}{}", " a".repeat(records)));
+}
+
+#[test]
+fn one_window_behind_more_than_a_page_of_spilled_records_comes_first() {
+    assert_windows_come_first(1, 100, "commit fold spill");
+}
+
+#[test]
+fn one_window_more_than_a_page_all_arrive_after_a_restart() {
+    assert_windows_come_first(PAGE_MESSAGES + 1, 100, "commit fold crash");
+}
+
+#[test]
+fn a_mailbox_of_any_length_keeps_its_order_through_any_crashes() {
+    for mut draw in rounds(40) {
+        let (record, windows) = upload(draw.around("windows", PAGE_MESSAGES));
+        let records = draw.around("records", PAGE_MESSAGES);
+        let records: Vec<_> = (0..records).map(|number| format!("r{number}")).collect();
+
+        let mut meter = Meter::new("test/a");
+        meter.send(&[&record]);
+        meter.send(&records.iter().map(String::as_str).collect::<Vec<_>>());
+        meter.bench.commit();
+
+        meter.bench.run(0, 1);
+        for _ in 0..4 {
+            follow(&mut meter.bench, draw.one_of("schedule", &SCHEDULES));
+            meter.bench.run(0, draw.around("calls", PAGE_MESSAGES));
+        }
+        assert_eq!(meter.finish(), format!("{windows} {}", records.join(" ")));
     }
 }

@@ -44,6 +44,22 @@ fn o13_an_expiring_command_behind_a_flood_becomes_a_dead_letter() {
 }
 
 #[test]
+fn o13_two_expiring_outputs_on_different_workers_both_expire_behind_a_flood() {
+    let yaml = with_valve(DEFAULT, "giveUpAfter: 5 s").replace("out/lamp", "out/lamp, giveUpAfter: 5 s");
+
+    // The workers of the outbox and of its two outputs differ with the number of workers.
+    for workers in 3..=8 {
+        let mut plant = start_narrow(&yaml, workers);
+        send(&mut plant, 0..20, |_| "pump");
+        send(&mut plant, 20..22, |number| ["valve", "lamp"][number % 2]);
+        run_slowly(&mut plant, 30);
+
+        assert_eq!(plant.dead_letters(), ["expired"; 2], "{workers} workers");
+        assert_eq!(heard(&plant), Vec::from_iter(0..20));
+    }
+}
+
+#[test]
 fn o13_it_keeps_its_place_if_the_flood_ends_in_time() {
     let mut plant = start_narrow(&with_valve(DEFAULT, "giveUpAfter: 5 s"), 1);
     call(&mut plant, 0..60);

@@ -12,6 +12,7 @@ use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 
 use super::*;
+use crate::tests::draw::rounds;
 
 const IDS: usize = 1_200;
 
@@ -174,6 +175,31 @@ impl Meters {
         }
     }
 
+    /// Answers all calls, step by step, until `SLOW` has handled the tick of this second. Returns the
+    /// milliseconds that have passed.
+    fn answer_until(&mut self, second: i64) -> u64 {
+        const STEP_MS: u64 = 20;
+
+        let mut passed_ms = 0;
+        while self.state(SLOW, "count") < second {
+            while !self.bench.calls.is_empty() {
+                self.bench.end_call(|body| self.endpoint.answer(body));
+                self.bench.settle();
+            }
+            self.bench.pass_time(Duration::from_millis(STEP_MS));
+            self.bench.live();
+
+            passed_ms += STEP_MS;
+            assert!(passed_ms < 30_000, "{SLOW} does not reach second {second}");
+        }
+        passed_ms
+    }
+
+    fn crash(&mut self, workers: usize, clock_ms: u64) {
+        self.bench.restart(workers);
+        set_clock(&mut self.bench, clock_ms);
+    }
+
     fn waiting(&mut self) -> u64 {
         self.bench.statuses().iter().map(|status| status.messages_waiting).sum()
     }
@@ -234,11 +260,46 @@ fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
     for missed in ["one", "none"] {
         let mut meters = Meters::new(2, missed, DataFeatures::ALL);
         meters.hang(20);
-        meters.bench.restart(3);
-        set_clock(&mut meters.bench, 23_000);
+        meters.crash(3, 23_000);
 
         meters.live(10);
         assert!(meters.missed_by(SLOW, 32) >= 8);
+    }
+}
+
+#[test]
+fn a_waiting_tick_that_was_handled_just_before_a_crash_is_neither_repeated_nor_missed() {
+    for handled in 4..9 {
+        let mut meters = Meters::new(2, "one", DataFeatures::ALL);
+        meters.hang(5);
+        let clock_ms = 8_000 + meters.answer_until(handled);
+        meters.crash(2, clock_ms + 500);
+
+        // `poll_meter` fails if a tick that it has handled comes again, or counts as missed.
+        meters.live(5);
+        meters.missed_by(SLOW, 12);
+    }
+}
+
+#[test]
+fn each_tick_is_handled_or_missed_once_after_any_stall_and_a_crash_at_any_tick() {
+    for mut draw in rounds(8) {
+        let missed = draw.one_of("missed", &["none", "one", "all"]);
+        let mut meters = Meters::new(draw.workers(), missed, DataFeatures::ALL);
+
+        // A tick is missed once it has waited for ten seconds.
+        let stall = draw.around("seconds of the stall", 10);
+        meters.hang(stall as u64);
+        let handled = draw.number("last tick before the crash", 3..=3 + stall);
+        let clock_ms = 1_000 * (3 + stall as u64) + meters.answer_until(handled.try_into().unwrap());
+        let clock_ms = clock_ms + draw.one_of("downtime in ms", &[0, 500, 3_000]);
+        meters.crash(draw.workers(), clock_ms);
+
+        meters.live(5);
+        for id in [SLOW, QUICK] {
+            let count = meters.missed_by(id, (clock_ms / 1_000 + 4).try_into().unwrap());
+            assert!(count == 0 || missed != "all", "{id} has missed {count}");
+        }
     }
 }
 

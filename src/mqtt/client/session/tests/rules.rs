@@ -154,6 +154,25 @@ fn a_repeat_of_an_accepted_id_is_not_processed_again() {
 }
 
 #[test]
+fn a_repeat_of_a_record_that_is_not_committed_is_not_acknowledged() {
+    for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
+        let mut bench = listener();
+        bench.publish_in(7, qos, false, "x");
+        bench.lose_connection();
+        bench.connack(true);
+        bench.said();
+
+        bench.publish_in(7, qos, true, "x");
+        assert_eq!(bench.said(), [], "a crash would lose the record");
+
+        bench.commit();
+        let expected = if qos == Qos::ExactlyOnce { PUBREC_7 } else { Packet::PubAck { id: 7, reason: 0 } };
+        assert_eq!(bench.said(), [expected]);
+        assert_eq!(bench.published.len(), 1);
+    }
+}
+
+#[test]
 fn an_unknown_pubrel_is_answered_not_found() {
     let mut bench = listener();
     bench.receive(&PUBREL_7);
