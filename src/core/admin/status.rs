@@ -775,6 +775,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::admin::FunctionStatus;
 
     #[test]
     fn fields_may_be_missing_unknown_or_of_another_type() {
@@ -801,21 +802,75 @@ mod tests {
         assert_eq!(causes, [Overload, Unanswered, Unanswered]);
     }
 
+    /// The status of a board in each role: as a node writes it, and what that means.
+    fn roles() -> Vec<(serde_json::Value, ClusterStatus)> {
+        let text = |text: &str| text.to_owned();
+        let plain = ClusterStatus::default;
+        let outside = |why| Some(Exclusion::MayHaveOwnData(text(why)));
+        let relay = HttpRelayStatus { passed: 1, closed: vec![text("older")], ..HttpRelayStatus::default() };
+        let board = BoardStatus { faults: vec![FaultStatus::default()], ..BoardStatus::default() };
+        let replacement = Replacement { lost: text("attic"), in_seconds: 9, ..Replacement::default() };
+
+        vec![
+            (
+                json!({ "waits": "two", "joins": true, "spare": true, "away": ["attic"], "other_number": "5" }),
+                ClusterStatus {
+                    waits: Some(text("two")),
+                    joins: true,
+                    spare: true,
+                    away: vec![text("attic")],
+                    other_number: Some(text("5")),
+                    ..plain()
+                },
+            ),
+            (
+                json!({ "spare": true, "http_relay": { "passed": 1, "closed": ["older"] } }),
+                ClusterStatus { spare: true, http_relay: Some(relay), ..plain() },
+            ),
+            (
+                json!({ "spare": true, "passed": 2, "not_passed": 0 }),
+                ClusterStatus { spare: true, passed: Some(2), not_passed: Some(0), ..plain() },
+            ),
+            (
+                json!({ "majority": 2, "number": 7, "latched": "full", "boards": [{ "faults": [{}] }] }),
+                ClusterStatus {
+                    majority: 2,
+                    number: Some(7),
+                    write_blocked: Some(text("full")),
+                    boards: vec![board],
+                    ..plain()
+                },
+            ),
+            (
+                json!({ "outside": "elsewhere", "brings": true, "number": 7 }),
+                ClusterStatus { outside: outside("elsewhere"), brings: true, number: Some(7), ..plain() },
+            ),
+            (
+                json!({ "outside": "replaced", "stopping": true }),
+                ClusterStatus { outside: outside("replaced"), stopping: true, ..plain() },
+            ),
+            (
+                json!({ "spare": true, "replacement": { "lost": "attic", "in_seconds": 9 } }),
+                ClusterStatus { spare: true, replacement: Some(replacement), ..plain() },
+            ),
+        ]
+    }
+
     #[test]
     fn every_role_survives_the_socket() {
-        for cluster in [
-            json!(null),
-            json!({ "waits": "two", "joins": true, "spare": true, "away": ["attic"], "other_number": "5" }),
-            json!({ "spare": true, "http_relay": { "passed": 1, "closed": ["older"] } }),
-            json!({ "spare": true, "passed": 2, "not_passed": 0 }),
-            json!({ "majority": 2, "number": 7, "latched": "full", "boards": [{ "faults": [{}] }] }),
-            json!({ "outside": "elsewhere", "brings": true, "number": 7 }),
-            json!({ "outside": "replaced", "stopping": true }),
-            json!({ "spare": true, "replacement": { "lost": "attic", "in_seconds": 9 } }),
-        ] {
+        let in_cluster = roles().into_iter().map(|(written, cluster)| (written, Some(cluster)));
+        for (written, cluster) in in_cluster.chain([(json!(null), None)]) {
+            let worker = WorkerStatus {
+                counters: vec![("a".to_owned(), 1)],
+                functions: vec![FunctionStatus { r#in: 2, ..FunctionStatus::default() }],
+                ..WorkerStatus::default()
+            };
+            let mut expected = Status { workers: vec![worker], ..Status::default() };
+            expected.node.cluster = cluster;
+
             let workers = json!([{ "counters": [["a", 1]], "functions": [{ "in": 2 }] }]);
-            let status = Status::from(json!({ "node": { "cluster": cluster }, "workers": workers }));
-            assert_eq!(Status::decode(&status.encode()).unwrap(), status);
+            assert_eq!(Status::from(json!({ "node": { "cluster": written }, "workers": workers })), expected);
+            assert_eq!(Status::decode(&expected.encode()).unwrap(), expected);
         }
     }
 
