@@ -15,10 +15,10 @@ use super::workload::{CaseError, SimulationCase, Workload};
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0xc934_b0e0_64a0_a8aa),
-    (Workload::Counting, 2, 0x8ca0_6372_fbff_a89a),
+    (Workload::Counting, 2, 0xf372_d18f_29a4_f9fc),
     (Workload::Counting, 3, 0x4850_e37a_5469_b036),
-    (Workload::Trees, 1, 0x7756_af93_7192_27b3),
-    (Workload::Trees, 2, 0x80c5_1b37_2cfe_db6f),
+    (Workload::Trees, 1, 0xb8c8_5dd9_8255_aa77),
+    (Workload::Trees, 2, 0xfe67_ead9_c1c5_b72b),
     (Workload::Trees, 3, 0x597c_9bc9_b261_81e8),
 ];
 
