@@ -11,8 +11,8 @@ In a message and in the state, an answer is a JSON object with one of these sets
 from __future__ import annotations
 
 import base64
-import json
 import dataclasses
+import json
 from collections import abc
 from functools import cached_property, lru_cache
 from inspect import Parameter
