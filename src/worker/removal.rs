@@ -66,6 +66,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
         }
         self.timers.cancel_found(now, &timers, &mut self.epochs);
+        self.journal.outdate_baselines();
+
         let mut count = names.len() + timers.len();
         if let Some(index) = self.instances.find(address) {
             let mailbox = &self.instances.at(index).mailbox;

@@ -218,6 +218,14 @@ fn a_changed_state_lasts_through_a_restart_until_the_operator_sets_it() {
 }
 
 #[test]
+fn an_id_whose_timers_the_operator_has_removed_gets_a_new_baseline() {
+    let mut bench = recorded(&["after 3500 say off"]);
+    bench.ask("x", AdminRequest::ObjectDelete { function_type: "test/a".to_owned(), id: "x".to_owned() });
+    play(&mut bench, &["say on"]);
+    assert_eq!(events(&bench), ["baseline", "call", "baseline", "call"]);
+}
+
+#[test]
 fn the_timers_of_the_new_code_fire_at_their_own_time() {
     let mut bench = recorded(&["after 1000 say off", "", "", ""]);
     let report = replay(&mut bench, changed("after 1000 say off", "after 3500 say off"));
