@@ -265,14 +265,15 @@ pub struct Worker<B, N> {
     epochs: EpochTracker,
     /// The LMDB base, and the newer values that shadow it until the next fold.
     storage: Storage<B>,
-    /// The bound on memory and its watermarks. A part that holds memory must be in `memory_used`.
+    /// The bound on memory and its watermarks. A part that holds memory must be in `memory_used`, unless it
+    /// has a small bound of its own.
     account: MemoryAccount,
     /// Bounds the ids with waiting messages, whose memory no fold can free.
     admission: AdmissionControl,
     /// How the queues have grown or shrunk. Only `status` reads it.
     lateness: LatenessTracker,
-    /// Positions in the firing order of `timers`. They stay valid only if they learn of each new timer, and
-    /// of each [pass that moves timers](Self::run_rewriting_pass).
+    /// Lets due timers pass those of a slow function. Its lanes are positions in `timers`, so it must learn
+    /// of each new timer, and of each [pass that moves timers](Self::run_rewriting_pass).
     overtaking: TimerOvertaking,
     /// The ids in memory, with their mailboxes and cached states, and whose turn it is.
     instances: Instances,
@@ -288,7 +289,8 @@ pub struct Worker<B, N> {
     operations: AsyncOperations,
     /// An operator's requests that wait for the answers of objects.
     open_requests: PendingObjectRequests,
-    /// The classes whose failing messages `dlq add` still turns into dead letters, and until when.
+    /// For each class that `dlq add` has named, the time until which its failing messages become dead
+    /// letters.
     set_aside_orders: SetAsideDeadlines,
     /// The dead letters, in bounded groups. A full group may close the intake.
     dead_letters: DeadLetters,
@@ -296,7 +298,7 @@ pub struct Worker<B, N> {
     /// applied.
     remote: RemoteCalls,
     /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
-    /// waits for it. Each is removed when its reply is applied.
+    /// waits for it. Each is removed when its call has ended, and all are removed at the cut.
     quick_calls: HashSet<InstanceIndex, FixedState>,
     /// The ids that are suspended because a stored value exceeds the present limit on sizes.
     too_large: OversizedIds,
@@ -311,8 +313,9 @@ pub struct Worker<B, N> {
     journal: JournalBuffer,
     /// The sweep that deletes expired entries from the base.
     expiry: ExpirySweeper,
-    /// Present from the start until a downtime that is learned later has been subtracted from the timers.
+    /// `Some` only while the downtime before this start is awaited, or is being subtracted from the timers.
     downtime: Option<Box<DowntimeAdjustment>>,
+    /// Recovery and migrations.
     passes: StoragePasses,
 }
 
@@ -665,8 +668,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes));
     }
 
-    /// Does the housekeeping after each input and run. The steps that add work come first, then those that
-    /// measure it, and the report is last, because the node decides on a cut from it alone.
+    /// Does the housekeeping after each input and run. Each step needs the effects of those before it. The
+    /// report is last, because the coordinator learns of the worker's work only from it.
     fn settle(&mut self, now: Instant) {
         // A catch-up decides which timers are released, so it precedes them. Both may post to connectors.
         self.advance_catch_up(now);
@@ -689,8 +692,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let has_room = !self.channels.is_empty() && self.has_room();
         self.channels.flush(has_room, &mut self.outputs);
 
-        // A slow call may make the epoch dirty. The journal's entries must then wait for its commit.
+        // A slow call ends the deferral of the commit, so this precedes the report.
         self.remote.watch_delays(now, &self.instances, &mut self.epochs);
+
+        // While anything is uncommitted, the journal's entries wait for that commit.
         if self.epochs.uncommitted().is_none() {
             self.journal.flush(&mut self.outputs);
         }
