@@ -16,6 +16,7 @@ use super::settings::site::{SETTINGS_FILE, Site};
 use super::settings::{ADDRESS, DeploySettings, LISTENER, SNAPSHOTS};
 use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 
+const DISABLE_MOSQUITTO: &str = "sudo systemctl disable --now mosquitto";
 pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
 
@@ -207,8 +208,14 @@ impl<'c> PreflightChecks<'c> {
                     "has a program listening on port {port}, which the application needs. If that is \
                      Mosquitto:"
                 );
-                return self.add(board, &text, "sudo systemctl disable --now mosquitto");
+                return self.add(board, &text, DISABLE_MOSQUITTO);
             }
+        }
+
+        if self.application.has_listener && of_listener.contains(&1883) && board.network.has_stopped_mosquitto
+        {
+            let text = "would start Mosquitto at its next boot, which then takes the listener's port:";
+            self.add(board, text, DISABLE_MOSQUITTO);
         }
     }
 

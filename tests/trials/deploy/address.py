@@ -66,6 +66,8 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
         user.expect("fogfun deploy", "pi@kitchen: share the address")
         lose_power(user, devices, user.site.lan.engines[2])
 
+    user.type("ssh root@cellar systemctl disable fogfun-address")
+    user.expect("fogfun status --on attic", "cannot move to pi@cellar", code=4)
     for name in NAMES:
         user.type(f"ssh root@{name} systemctl stop fogfun-address")
     user.expect("fogfun status --on attic", "devices cannot connect", code=4)

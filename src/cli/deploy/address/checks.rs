@@ -77,8 +77,8 @@ fn check_board(board: &BoardFacts, address: Ipv4Addr) -> Option<String> {
     }
     if network.has_other_keepalived {
         return Some(format!(
-            "{login} runs another keepalived, which `deploy` does not touch. Let that one move the address, \
-             and use --listener instead of --address. Or stop it:\n    {}",
+            "{login} runs another keepalived, now or after its next boot. `deploy` does not touch it. Let \
+             that one move the address, and use --listener instead of --address. Or stop it:\n    {}",
             pasteable(login, "sudo systemctl disable --now keepalived")
         ));
     }

@@ -104,3 +104,17 @@ pub(crate) fn find_holder<'b>(address: Ipv4Addr, boards: &[&'b BoardFacts]) -> R
         )),
     }
 }
+
+/// Returns a problem if one of these boards would not take the address over.
+pub(crate) fn check_successors(address: Ipv4Addr, boards: &[&BoardFacts]) -> Result<(), String> {
+    let unready: Vec<&str> =
+        boards.iter().filter(|it| !it.network.runs_keepalived).map(|it| it.login.as_str()).collect();
+    if unready.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{address} cannot move to {}, so devices may lose their broker with one board. `fogfun deploy` sets \
+         the address up there.",
+        unready.join(" or ")
+    ))
+}

@@ -266,7 +266,8 @@ impl Application {
         Err(format!(
             "The boards cannot be the broker while BROKER names another one. Add --unset BROKER, and make \
              sure that it is not set in {file}.\n\
-             To use that broker instead, deploy with --unset listener{unset_address}."
+             To use that broker instead, leave out --listener and --address. If they are remembered, add \
+             --unset listener{unset_address}."
         ))
     }
 

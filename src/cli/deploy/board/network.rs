@@ -9,7 +9,10 @@ pub(crate) struct NetworkFacts {
     pub(crate) shared_settings: Option<String>,
     /// Whether the service of the shared address runs, and starts with the board.
     pub(crate) runs_keepalived: bool,
+    /// Whether another keepalived runs, or starts with the board.
     pub(crate) has_other_keepalived: bool,
+    /// Whether Mosquitto's service is stopped, but starts with the board.
+    pub(crate) has_stopped_mosquitto: bool,
     /// Whether devices reach this board at the shared address right now.
     pub(crate) holds_shared: bool,
     /// Whether ssh has reached the board at the shared address.
@@ -31,6 +34,7 @@ impl NetworkFacts {
             "shared-settings" => self.shared_settings = Some(value.to_owned()),
             "runs-keepalived" => self.runs_keepalived = true,
             "other-keepalived" => self.has_other_keepalived = true,
+            "stopped-mosquitto" => self.has_stopped_mosquitto = true,
             "holds-shared" => self.holds_shared = true,
             "reached-at-shared" => self.is_reached_at_shared = true,
             _ => {}

@@ -10,6 +10,12 @@ holds_shared_address() {
     [ "$shared" ] && ip -o -4 address show to "$shared" | grep -qvE '^[0-9]+: lo '
 }
 
+runs_keepalived() {
+    [ "$(shared_address)" ] && systemctl --quiet is-active fogfun-address && systemctl --quiet is-enabled fogfun-address
+}
+
+starts_at_boot() { systemctl --quiet is-enabled "$1" 2>/dev/null; }
+
 # The shared address is never among the board's own, or it could become the address of a peer.
 survey_network() {
     local shared address addresses other interface medium process
@@ -33,11 +39,15 @@ survey_network() {
             fact other-keepalived yes
     done
 
-    [ "$shared" ] || return 0
-    fact shared-settings "$(cat $shared_home/settings)"
-    if systemctl --quiet is-active fogfun-address && systemctl --quiet is-enabled fogfun-address; then
-        fact runs-keepalived yes
+    # Debian enables keepalived's own service, but that starts only if it has a configuration.
+    if [ -s /etc/keepalived/keepalived.conf ] && starts_at_boot keepalived; then
+        fact other-keepalived yes
     fi
+    if starts_at_boot mosquitto && ! systemctl --quiet is-active mosquitto; then
+        fact stopped-mosquitto yes
+    fi
+
+    [ -z "$shared" ] || fact shared-settings "$(cat $shared_home/settings)"
 }
 
 # neighbour ADDRESS: prints the hardware address of the machine that answers for it, or nothing. The datagram only

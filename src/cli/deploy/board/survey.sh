@@ -43,6 +43,7 @@ lock() {
 
 probe() {
     ! holds_shared_address || fact holds-shared yes
+    ! runs_keepalived || fact runs-keepalived yes
     container=$(container) program=$(service_word 1)
     if [ "$container" ]; then
         fact container "$container"

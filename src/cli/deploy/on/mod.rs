@@ -12,7 +12,7 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::BoardSelection;
-use super::address::find_holder;
+use super::address::{check_successors, find_holder};
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::place::SnapshotPathFacts;
@@ -258,7 +258,9 @@ impl BoardConnections {
         let others: Vec<BoardFacts> =
             self.others(board).filter_map(|login| probe(&self.ssh, login).ok()).collect();
         let all: Vec<&BoardFacts> = std::iter::once(board).chain(&others).collect();
-        Ok(Some(format!("Address    {address} is on {}", find_holder(address, &all)?)))
+        let holder = find_holder(address, &all)?;
+        check_successors(address, &all)?;
+        Ok(Some(format!("Address    {address} is on {holder}")))
     }
 
     /// Runs `fogfun why` on the active board, and on the others if it finds no call there. After an update or

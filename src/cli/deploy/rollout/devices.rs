@@ -59,6 +59,13 @@ pub(crate) fn announce(
             texts.push(format!("The application still uses {broker} too, whose address has no ${{BROKER}}."));
         }
     }
+    if changes_password(before, application) {
+        texts.push(
+            "The password of `devices` changes. Each device is disconnected until it has the new one, and \
+             --back does not restore the old one."
+                .to_owned(),
+        );
+    }
     texts.extend(warn_of_missing_broker(settings, application, goal));
     if let Some(shared) = &goal.shared_address {
         texts.extend(boards.iter().filter_map(|board| shared.wireless_warning(board)));
@@ -70,6 +77,13 @@ pub(crate) fn announce(
         }
     }
     texts
+}
+
+/// Whether the listener's devices have a password, and get another one.
+fn changes_password(before: &StoredSettings, application: &Application) -> bool {
+    let old = before.files.get(DEVICES_PASSWORD).and_then(|line| line.strip_suffix(b"\n"));
+    let new = application.devices_password.as_ref().map(String::as_bytes);
+    before.has_listener && old.zip(new).is_some_and(|(old, new)| old != new)
 }
 
 /// Returns what to give the devices, if `deploy` has set up their broker.

@@ -7,7 +7,9 @@ use fogfun_mqtt::listener::{ListenerConfig, TlsConfig, is_address_check};
 
 use super::*;
 use crate::cli::deploy::address::checks::check_absent_board;
-use crate::cli::deploy::address::{CONTROL, SharedAddress};
+use crate::cli::deploy::address::{CONTROL, SharedAddress, check_successors};
+use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
+use crate::cli::deploy::rollout::devices;
 
 const SHARED: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 50);
 
@@ -98,6 +100,7 @@ fn an_address_that_a_board_cannot_hold_is_refused() {
         ("10.0.0.50", "other-keepalived yes", "c runs another keepalived"),
         ("10.0.0.50", "reached-at-shared yes", "c is the shared address"),
         ("10.0.0.50", "port 1883", "c has a program listening on port 1883"),
+        ("10.0.0.50", "stopped-mosquitto yes", "c would start Mosquitto at its next boot"),
     ] {
         let mut boards = lan();
         boards[2].note(fact);
@@ -132,6 +135,42 @@ fn the_address_of_an_absent_board_is_refused_wherever_it_is_known() {
         assert_eq!(check_absent_board("c", resolved, SHARED, &boards[..2]), None);
     }
     assert!(check_absent_board("c", &[], SHARED, &lan()[..2]).unwrap().contains("is unknown"));
+}
+
+#[test]
+fn a_board_that_would_not_take_the_address_over_is_named() {
+    let mut boards = lan();
+    set_up(&mut boards);
+    assert_eq!(check_successors(SHARED, &Vec::from_iter(&boards)), Ok(()));
+
+    boards[1].network.runs_keepalived = false;
+    assert!(check_successors(SHARED, &Vec::from_iter(&boards)).unwrap_err().contains("cannot move to b,"));
+}
+
+#[test]
+fn only_a_changed_password_is_announced() {
+    let boards = lan();
+    let settings = settings_for(&boards);
+    let files = [(DEVICES_PASSWORD.to_owned(), b"old\n".to_vec())].into();
+    let before = StoredSettings { has_listener: true, files, ..StoredSettings::default() };
+
+    for (password, is_announced) in [("old", false), ("new", true)] {
+        let application = Application { devices_password: Some(password.to_owned()), ..sharing(SHARED) };
+        let goal = RolloutGoal::new("new".to_owned(), None, &settings, &application, &boards);
+        let text = devices::announce(&settings, &before, &application, &goal, &boards).concat();
+        assert_eq!(text.contains("Each device is disconnected"), is_announced, "{text}");
+    }
+}
+
+#[test]
+fn the_survey_reports_a_mosquitto_that_is_only_stopped() {
+    for (true_of_mosquitto, is_reported) in [("none", false), ("is-enabled", true), ("is-*", false)] {
+        let code = format!(
+            "systemctl() {{ [[ $2 == {true_of_mosquitto} && $3 == mosquitto ]]; }}; connection=; survey_network"
+        );
+        let board = BoardFacts::parse("a", &on_board(BackendChoice::Service, &code));
+        assert_eq!(board.network.has_stopped_mosquitto, is_reported, "{true_of_mosquitto}");
+    }
 }
 
 #[test]
