@@ -179,7 +179,10 @@ impl Plug {
 #[test]
 fn records_that_nothing_handled_are_explained_and_replayed_as_the_new_code_reads_them() {
     let Some(mut plug) = Plug::new(Node::new(Path::new(FOGFUN), "", &[])) else { return };
-    plug.node.start();
+
+    // Over HTTP, the journal shows the records of a batch as one call, and cannot say which was skipped.
+    plug.node.start_with(&[FRAMES]);
+    plug.node.wait_ready();
     for (topic, payload) in [
         ("power/a", "21.5"),
         ("power/a", r#"{"watts": 7}"#),
