@@ -17,7 +17,7 @@
 //! | a suspect times out, and another call may have blocked it | its message is not blamed |
 //! | a process accepts no connection for a whole timeout | it is replaced |
 //! | `dev` reloads the programs | the calls are repeated, and none is a suspect |
-//! | an extra call meets a process that has not asked for such calls | it is declined, unless it is a suspect |
+//! | an extra call meets a process that has not asked for any | it is declined, unless it is a suspect |
 //! | a caller gives up | its call is abandoned, and may still be what crashes the process |
 //! | a call times out inside a replica | the process is replaced at once, since the retry may go elsewhere |
 //! | a replica fails a call | a second one gets it, and the caller learns only of a second failure |

@@ -69,7 +69,7 @@ pub enum CallOutcome {
         body: Bytes,
         /// The wall clock time that was passed to the function, if the transport passes one.
         unix_us: Option<u64>,
-        /// Whether the program runs its calls in turn at present, and takes [extra](CallAttempt::is_extra) ones.
+        /// Whether the program now runs its calls in turn, and takes [extra](CallAttempt::is_extra) ones.
         takes_extra_calls: bool,
     },
     Failed {

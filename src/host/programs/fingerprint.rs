@@ -1,8 +1,8 @@
 //! Fingerprints of the code that a node runs.
 //!
 //! Boards compare the narrow fingerprints from `hash_programs`, because their folders may differ in other
-//! files. A node compares the wide fingerprint from `hash_application` with those of its own earlier starts. A
-//! replica compares its fingerprint from [`hash_code`] with the node's.
+//! files. A node compares the wide fingerprint from `hash_application` with those of its own earlier starts.
+//! A replica compares its fingerprint from [`hash_code`] with the node's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
