@@ -485,7 +485,8 @@ explain! {
             "Another board does not read what this board sends it, or sends messages that this board cannot \
              parse.";
         ListenerWaits =>
-            "The listener cannot start for the first time while a board is offline or runs an older version.";
+            "The listener cannot start for the first time while a board runs an older version, or is offline \
+             and may run one.";
     }
 
     "Choose which state continues":
