@@ -193,7 +193,6 @@ const LIKELY_SEEDS: &[(PlantedMistake, u64)] = &[
     (PlantedMistake::FiresBeforeRecords, 7),
     (PlantedMistake::HearsOldSession, 49),
     (PlantedMistake::HidesLosses, 44),
-    (PlantedMistake::IdsAgain, 21),
     (PlantedMistake::Kafka(KafkaMistake::SendsAsFollower), 57),
     (PlantedMistake::LateYes, 28),
     (PlantedMistake::Listener(ListenerMistake::AnswersFromOldSession), 14),
@@ -698,7 +697,8 @@ fn a_restored_board_that_never_serves_is_found() {
 
 #[test]
 fn message_ids_that_consumers_have_seen_are_found() {
-    found(PlantedMistake::IdsAgain);
+    let case_of = |seed| SimulationCase::planted(seed, PlantedMistake::IdsAgain);
+    found_and_passes_without(case_of, "has the message id");
 }
 
 #[test]

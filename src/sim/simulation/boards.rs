@@ -404,7 +404,7 @@ impl Simulation {
             pause: self.plan.pause,
             late: self.plan.late,
             epoch_age: Duration::from_millis(1),
-            seed: self.random.u64(..),
+            seed: if self.plan.mistake == PlantedMistake::IdsAgain { 0 } else { self.random.u64(..) },
             suspects: Vec::new(),
             compute: self.plan.compute,
             is_served: true,

@@ -94,7 +94,7 @@ impl Simulation {
     }
 
     /// Runs until the condition holds. Returns false on timeout.
-    fn run_for_condition(&mut self, holds: impl Fn(&Self) -> bool) -> bool {
+    pub(super) fn run_for_condition(&mut self, holds: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + CATCH_UP_TIMEOUT;
         while !holds(self) && self.now < end {
             self.run_until(self.now + Duration::from_millis(250));

@@ -100,6 +100,16 @@ impl Simulation {
         self.lose_disk(index);
     }
 
+    /// Cuts off a follower for some seconds. If it is the survivor of a [recovery](Self::recover) meanwhile,
+    /// it lacks entries whose results consumers have seen.
+    pub fn let_follower_fall_behind(&mut self) {
+        self.run_for_condition(Self::is_whole);
+        let follower = self.all_boards().find(|board| !self.leads(*board));
+        if let Some(follower) = follower {
+            self.isolate(follower, self.now + Duration::from_secs(10));
+        }
+    }
+
     /// Loses the majority of boards, and recovers the cluster on a survivor, as `cluster recover` does. The
     /// lost boards return later, with an empty disk or their old data. Returns whether the survivor became
     /// active.

@@ -150,7 +150,7 @@ pub enum PlantedMistake {
     CopyBehindFold,
     /// Lost boards that return ignore that the others have recovered without them.
     RecoveredAndBack,
-    /// After a recovery, message ids continue as if nothing had been lost.
+    /// After a recovery, message ids keep their prefix, and each start skips the same count of numbers.
     IdsAgain,
     /// A majority that stayed active yields to a board that was recovered by mistake.
     MistakeWins,

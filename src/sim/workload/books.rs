@@ -68,6 +68,8 @@ struct Scenario {
     loses_log_end: bool,
     /// Whether the majority of boards is lost halfway through the run.
     begins_anew: bool,
+    /// Whether a follower, which may be the survivor of that loss, misses all records before it.
+    survivor_lags: bool,
     /// Whether the operator recovers a board by mistake halfway through the run.
     errs: bool,
     /// Whether the operator restores a snapshot halfway through the run.
@@ -115,6 +117,7 @@ impl Scenario {
                 && case.seed.is_multiple_of(3)
                 && !case.leaves_out(Trouble::LostLogEnd),
             begins_anew: false,
+            survivor_lags: false,
             errs: false,
             goes_back: false,
             clones: case.boards > 1
@@ -297,6 +300,14 @@ impl Scenario {
             self.remote = true;
             self.plan.faults.endpoint_stays_lost = true;
         }
+        if mistake == PlantedMistake::IdsAgain {
+            // Two boards deliver results undisturbed while the third falls behind.
+            self.survivor_lags = true;
+            self.plan.faults.cables_fail_one_in = 0;
+            self.plan.faults.freezes_one_in = 0;
+            self.plan.faults.hangs_one_in = 0;
+            self.plan.disconnect_one_in = 0;
+        }
         if mistake == PlantedMistake::VoteFreed {
             // Boards crash during elections.
             self.plan.crash_one_in = 100;
@@ -337,6 +348,9 @@ impl Scenario {
                 simulation.run_until(simulation.now() + Duration::from_secs(1));
                 status(&mut simulation);
             }
+        }
+        if self.survivor_lags {
+            simulation.let_follower_fall_behind();
         }
         let mut published = PublishedCounts::default();
         let mut meddler = SimulatedOperator::new(seed);
