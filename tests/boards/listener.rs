@@ -110,8 +110,7 @@ fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users(
 
 #[test]
 fn the_listener_starts_for_the_first_time_while_a_known_board_is_dead() {
-    let without_listener = "kind: io.statefun.endpoints.v2/http\n\
-                            spec: {functions: unused/*, urlPathTemplate: 'http://127.0.0.1:1/'}";
+    let without_listener = "kind: fogfun.http.v1/ingress\nspec: {id: counting/in, port: '${PORT}'}";
     let mut cluster = Cluster::start_with(without_listener);
     wait_until("each board has stored what all support", WAIT_MAX, || {
         let stored = |board: &Node| std::fs::read_to_string(board.data().join("older-board")).ok();
