@@ -45,6 +45,8 @@ start() {
 case $* in
     show*ExecStart*) echo "argv[]=$(setting ExecStart | tail -n 1)" ;;
     cat*) unit ;;
+    *is-enabled\ mosquitto) [ -e /run/mosquitto-enabled ] ;;
+    *is-active\ mosquitto) false ;;
     *--quiet*is-active*) runs ;;
     is-active*) runs && echo active || echo inactive ;;
     stop*) stop ;;

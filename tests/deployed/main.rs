@@ -66,6 +66,10 @@ fn the_board_becomes_the_broker_and_keeps_the_devices_password_through_back() {
         deploy 1 attic --listener
         said '--unset BROKER'
         rm deploy.env
+        touch /run/mosquitto-enabled
+        deploy 1 attic --listener
+        said 'systemctl disable --now mosquitto'
+        rm /run/mosquitto-enabled
         deploy 0 attic --listener
         first=$(<devices-password)
         logs_in "$first"
