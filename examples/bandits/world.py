@@ -20,6 +20,8 @@ BEST_AT_LEAST = 0.6
 PATIENCE_SECONDS = 60
 
 chance = random.Random(4)
+# Each arm has its own sequence of rewards, so its luck does not depend on the order in which predictions arrive.
+luck = {(segment, celsius): random.Random(f"{segment} {celsius}") for segment in SUITS for celsius in FLOW_CELSIUS}
 mistakes = []
 
 
@@ -32,7 +34,7 @@ def check(holds, what):
 def is_right(segment, celsius):
     """Nine times in ten, if it suits; the further off, the less often."""
     steps = abs(FLOW_CELSIUS.index(celsius) - FLOW_CELSIUS.index(SUITS[segment]))
-    return chance.random() < max(0.9 - 0.4 * steps, 0.05)
+    return luck[segment, celsius].random() < max(0.9 - 0.4 * steps, 0.05)
 
 
 class House:
