@@ -45,10 +45,10 @@ start() {
 case $* in
     show*ExecStart*) echo "argv[]=$(setting ExecStart | tail -n 1)" ;;
     cat*) unit ;;
-    *is-enabled\ mosquitto) [ -e /run/mosquitto-enabled ] ;;
-    *is-active\ mosquitto) false ;;
-    *--quiet*is-active*) runs ;;
-    is-active*) runs && echo active || echo inactive ;;
+    '--quiet is-active fogfun') runs ;;
+    'is-active fogfun') runs && echo active || echo inactive ;;
+    '--quiet is-enabled mosquitto') [ -e /run/mosquitto-enabled ] ;;
+    *is-active* | *is-enabled*) false ;;
     stop*) stop ;;
     *restart*) stop; start ;;
 esac
