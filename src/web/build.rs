@@ -1,4 +1,4 @@
-//! Compresses the files of the page for embedding.
+//! Compresses the files in `page` for embedding.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ const CONTENT_TYPES: [(&str, &str); 4] = [
 
 fn main() -> io::Result<()> {
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
-    let mut paths = fs::read_dir(".")?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    let mut paths = fs::read_dir("page")?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.sort();
     let mut table = String::from("const FILES: &[PageFile] = &[\n");
     for path in paths {

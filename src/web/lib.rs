@@ -6,7 +6,7 @@
 //! PUT, POST …      ─→ access: token, origin, user ─→ asked ─→ answers
 //! ```
 //! docs/reference/page-api.md specifies the API. `host::operator::page` owns the sockets and
-//! queries the node. The page's HTML, CSS and JavaScript are in this folder.
+//! queries the node. The page's HTML, CSS and JavaScript are in the folder `page`.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

@@ -62,7 +62,7 @@ async function openWhole(page, open, way) {
 }
 
 test("all files together are small", () => {
-    const directory = path.join(__dirname, "../../src/web");
+    const directory = path.join(__dirname, "../../src/web/page");
     const sizes = fs.readdirSync(directory).filter((name) => /\.(html|css|js)$/.test(name)).map((name) => zlib.gzipSync(fs.readFileSync(path.join(directory, name))).length);
     const bytes = sizes.reduce((sum, size) => sum + size, 0);
     assert.ok(0 < bytes && bytes <= PAGE_BYTES_MAX, `${bytes} bytes compressed`);
