@@ -1,8 +1,9 @@
 """The time of a `Harness`: its timers and expirations, by the node's rules."""
 
+import bisect
 import itertools
 from dataclasses import dataclass, field
-from typing import Any, Dict, Iterator, List, Tuple
+from typing import Any, Dict, Iterator, List, Set, Tuple
 
 from statefun import Message
 
@@ -12,7 +13,7 @@ Address = Tuple[str, str]
 """A function type and an id."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Timer:
     due_ms: int
     sender: Address
@@ -20,14 +21,21 @@ class Timer:
     message: Message
     number: int = field(default_factory=itertools.count().__next__)
 
-    def is_own_timer_of(self, address: Address) -> bool:
-        return self.sender == address == (self.message.target_typename, self.message.target_id)
+    def __lt__(self, other: "Timer") -> bool:
+        return (self.due_ms, self.number) < (other.due_ms, other.number)
 
 
 class Clock:
+    """A backlog has a timer for each question, so a call finds its timers without reading the others."""
+
     def __init__(self) -> None:
         self.now_ms = 0
+        # In the order in which they fire.
         self._timers: List[Timer] = []
+        # By id and token, because the function types of an id share their tokens.
+        self._by_token: Dict[Tuple[str, str], Timer] = {}
+        # The timers that each address has set for itself.
+        self._own_timers: Dict[Address, Set[Timer]] = {}
         self._expirations: Dict[Address, Dict[str, int]] = {}
 
     def advance(self, time_ms: int) -> Iterator[Timer]:
@@ -36,15 +44,25 @@ class Clock:
             raise ValueError("time cannot go back")
         end_ms = self.now_ms + time_ms
         while self._timers and self._timers[0].due_ms <= end_ms:
-            self.now_ms = max(self.now_ms, self._timers[0].due_ms)
-            yield self._timers.pop(0)
+            timer = self._timers[0]
+            self.remove(timer)
+            self.now_ms = max(self.now_ms, timer.due_ms)
+            yield timer
         self.now_ms = end_ms
 
     def add(self, timer: Timer) -> None:
-        self._timers = sorted([*self._timers, timer], key=lambda it: it.due_ms)
+        bisect.insort(self._timers, timer)
+        if timer.token:
+            self._by_token[timer.sender[1], timer.token] = timer
+        if timer.sender == (timer.message.target_typename, timer.message.target_id):
+            self._own_timers.setdefault(timer.sender, set()).add(timer)
 
     def remove(self, timer: Timer) -> None:
-        self._timers = [other for other in self._timers if other is not timer]
+        place = bisect.bisect_left(self._timers, timer)
+        if self._timers[place : place + 1] == [timer]:
+            del self._timers[place]
+            self._by_token.pop((timer.sender[1], timer.token), None)
+            self._own_timers.get(timer.sender, set()).discard(timer)
 
     def set_by(self, function: str) -> List[Timer]:
         """Returns the timers of a function type in the order in which they were set."""
@@ -55,10 +73,10 @@ class Clock:
 
     def apply(self, address: Address, specs: List[Any], result: Any) -> None:
         """Takes the timers and writes of a call. Changes nothing if the node would refuse a timer."""
-        timers = self._timers
+        self._check_tokens(address, result.delayed_invocations)
         for sent in result.delayed_invocations:
-            timers = self._with(timers, address, sent)
-        self._timers = sorted(timers, key=lambda timer: timer.due_ms)
+            self._change_timers(address, sent)
+
         written = {mutation.state_name for mutation in result.state_mutations}
         due_ms = self._expirations.setdefault(address, {})
         for spec in specs:
@@ -67,15 +85,25 @@ class Clock:
             elif spec.name in written:
                 due_ms.pop(spec.name, None)
 
-    def _with(self, timers: List[Timer], sender: Address, sent: Any) -> List[Timer]:
+    def _check_tokens(self, sender: Address, changes: Any) -> None:
+        cancelled = set()
+        for sent in changes:
+            token = sent.cancellation_token
+            held = self._by_token.get((sender[1], token))
+            if sent.is_cancellation_request:
+                cancelled.add(token)
+            elif held and held.sender != sender and token not in cancelled:
+                raise ValueError(f"the token `{token}` is in use already, by {'/'.join(held.sender)}")
+
+    def _change_timers(self, sender: Address, sent: Any) -> None:
         token = sent.cancellation_token
         if sent.is_cancellation_request and token == FORGET:
-            return [timer for timer in timers if not timer.is_own_timer_of(sender)]
-        held = next((it for it in timers if token and (it.token, it.sender[1]) == (token, sender[1])), None)
-        others = [timer for timer in timers if timer is not held]
-        if sent.is_cancellation_request:
-            return others
-        if held and held.sender != sender:
-            raise ValueError(f"the token `{token}` is in use already, by {'/'.join(held.sender)}")
-        message = Message(f"{sent.target.namespace}/{sent.target.type}", sent.target.id, sent.argument)
-        return [*others, Timer(self.now_ms + sent.delay_in_ms, sender, token, message)]
+            for timer in list(self._own_timers.get(sender, ())):
+                self.remove(timer)
+            return
+
+        if held := self._by_token.get((sender[1], token)):
+            self.remove(held)
+        if not sent.is_cancellation_request:
+            message = Message(f"{sent.target.namespace}/{sent.target.type}", sent.target.id, sent.argument)
+            self.add(Timer(self.now_ms + sent.delay_in_ms, sender, token, message))

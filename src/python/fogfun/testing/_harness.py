@@ -7,7 +7,7 @@ import os
 import re
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
-from typing import Any, Dict, Iterator, List, Optional, Sequence, Tuple, Type, Union
+from typing import Any, Dict, Iterator, List, Optional, Sequence, Set, Tuple, Type, Union
 from urllib.parse import unquote
 
 from statefun import Message, StatefulFunctions
@@ -43,6 +43,7 @@ from ._timetable import Due, Timetable, time_text
 
 # How often messages may cause further messages while no time passes.
 _HOPS_MAX = 10_000
+_ENDLESS = f"the functions keep sending each other messages: {_HOPS_MAX} in a row"
 
 
 class Harness:
@@ -75,6 +76,8 @@ class Harness:
         self._clock = Clock()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
+        # Only these addresses can have a closed window in `_waiting`.
+        self._with_windows: Set[Address] = set()
         self._unread = UnreadFollowUps()
         self._serve(functions)
 
@@ -300,9 +303,12 @@ class Harness:
         for _ in range(_HOPS_MAX):
             if not self._waiting:
                 return total
-            for _ in range(len(self._waiting)):
-                extend(total, self._pass_on(*self._waiting.pop(0)))
-        raise RuntimeError(f"the functions keep sending each other messages: {_HOPS_MAX} in a row")
+            self._deliver_round(total)
+        raise RuntimeError(_ENDLESS)
+
+    def _deliver_round(self, total: Effects) -> None:
+        for _ in range(len(self._waiting)):
+            extend(total, self._pass_on(*self._waiting.pop(0)))
 
     def advance(self, time: Union[timedelta, float, datetime], *, schedules: bool = False) -> Effects:
         """Lets time pass: messages are delivered, timers fire in order, and states expire.
@@ -327,7 +333,7 @@ class Harness:
         for those, and for closed windows, which do not wait. Missed ticks are not sent; `tick` sends one.
 
         The messages arrive in the order of their records. With `by_sender`, all messages of one object arrive
-        before those of the next, as they may on a node.
+        before those of the next, as they may on a node. So do the answers and other messages that follow.
         """
         end_ms = self._end_ms(time)
         if end_ms < self._unix_ms():
@@ -343,10 +349,22 @@ class Harness:
         finally:
             self._is_catching_up = False
         if by_sender:
+            self._deliver_by_sender(total)
+        self._raise_window_error()
+        extend(total, self.advance(0))
+
+    def _deliver_by_sender(self, total: Effects) -> None:
+        for _ in range(_HOPS_MAX):
+            if not self._waiting:
+                return
             self._group_by_sender()
+            self._raise_window_error()
+            self._deliver_round(total)
+        raise RuntimeError(_ENDLESS)
+
+    def _raise_window_error(self) -> None:
         if self._window_errors:
             raise self._window_errors[0]
-        extend(total, self.advance(0))
 
     def _group_by_sender(self) -> None:
         senders = dict.fromkeys(sender for _, sender in self._waiting)
@@ -468,6 +486,9 @@ class Harness:
 
     def _deliver_windows(self, address: Address) -> None:
         """Delivers the windows that an address has closed during `downtime`, before its next record."""
+        if address not in self._with_windows:
+            return
+
         while window := next((it for it in self._waiting if _is_window_of(address, *it)), None):
             self._waiting.remove(window)
             try:
@@ -475,6 +496,7 @@ class Harness:
             except Exception as error:
                 # The record is not at fault, so the error is raised when the block ends.
                 self._window_errors.append(error)
+        self._with_windows.remove(address)
 
     def _enqueue(self, messages: List[Message], sender: Address) -> None:
         """As on a node, closed windows overtake the messages that wait for their address."""
@@ -482,6 +504,8 @@ class Harness:
         targets = ((message.target_typename, message.target_id) for message, _ in self._waiting)
         must_overtake = has_closed_window and sender in targets
         self._waiting += [(message, sender) for message in messages]
+        if has_closed_window:
+            self._with_windows.add(sender)
         if must_overtake:
             self._waiting.sort(key=lambda waiting: not _is_window_of(sender, *waiting))
 
