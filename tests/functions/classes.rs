@@ -125,10 +125,12 @@ fn the_door_becomes_a_class_with_its_count_its_timer_and_its_queued_records() {
 fn a_client_that_waits_hears_that_its_method_has_failed() {
     let Some(mut stage) = Stage::with_app(SHOP) else { return };
     stage.start(&[]);
-    for count in ["many", "0"] {
-        let response = stage.post("shop/all/share", "prefer: wait=30\r\n", count);
-        assert!(response.starts_with("HTTP/1.1 500") && response.contains("dlq list"), "{response}");
-    }
+    let response = stage.post("shop/all/share", "prefer: wait=30\r\n", "many");
+    assert!(response.starts_with("HTTP/1.1 422") && response.contains("`guests` must be"), "{response}");
+    assert_eq!(stage.node.ask(&["dlq", "list"])["letters"], serde_json::json!([]));
+
+    let response = stage.post("shop/all/share", "prefer: wait=30\r\n", "0");
+    assert!(response.starts_with("HTTP/1.1 500") && response.contains("dlq list"), "{response}");
     assert_eq!(stage.ask("shop/all/share", "4"), "3");
     assert!(!stage.node.log().contains("`ids: all`"), "a class may have the id `all`");
 }

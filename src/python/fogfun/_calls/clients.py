@@ -12,6 +12,10 @@ REFUSAL = "fogfun.types/request-refused"
 """The type of a text that the HTTP ingress sends with the status 422."""
 
 
+def has_waiting_client(context: CallContext) -> bool:
+    return context.caller is not None and context.caller.typename == CLIENT
+
+
 def send_refusal(context: CallContext, client_id: str, error: Refuse) -> None:
     """The caller must have undone the effects of the method that has refused."""
     reason = str(error).encode(errors="backslashreplace")

@@ -6,6 +6,7 @@ from datetime import datetime
 from inspect import Parameter
 from typing import Any, Sequence
 
+from .._calls.clients import has_waiting_client
 from .._calls.context import RUNNING, CallContext
 from .._calls.errors import Refuse, Reject, Skipped
 from .._calls.headers import find_header
@@ -127,8 +128,7 @@ class RecordReader:
             return self._skip(context, f"needs `{mismatch.path}`, but the payload has no value")
         means_field = is_payload and _may_mean_field(mismatch, context.argument[CONTENT])
         remedy = ". For a JSON field, write `*` before the parameter" if means_field else ""
-        # For other types, released applications rely on the dead letter of a request that does not fit.
-        error = Refuse if self._is_request and isinstance(mismatch, Invalid) else Reject
+        error = Refuse if self._is_request and isinstance(mismatch, Invalid) else self._error_type(context)
         raise error(f"{self._title}: {mismatch}{remedy}") from None
 
     def _skip(self, context: CallContext, cause: str) -> Skipped:
@@ -136,8 +136,12 @@ class RecordReader:
         topic = find_header(context.headers, "topic")
         if not topic:
             # Unlike a device's report, a request or a message was meant for this very method.
-            raise Reject(reason) from None
+            raise self._error_type(context)(reason) from None
         return Skipped(f"{topic}: {reason}", self._name)
+
+    def _error_type(self, context: CallContext) -> type[Reject]:
+        """A client that waits learns of its own mistake, so the operator needs no dead letter."""
+        return Refuse if self._is_request and has_waiting_client(context) else Reject
 
 
 def _may_mean_field(mismatch: Mismatch, content: bytes) -> bool:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import unittest
 
-from fogfun import Refuse
+from fogfun import Refuse, Reject
 from fogfun._calls.clients import CLIENT
+from fogfun._calls.headers import encode_headers
+from fogfun._calls.sending import message_to
 from fogfun.testing import Harness
 
 from tests.support import load
@@ -29,6 +31,30 @@ class Card(Function, app=app):
         self.cents = 8
         raise Refuse(f"{answer.reason}, rejected: {answer.rejected}")
 """
+KETTLE = """from dataclasses import dataclass
+from typing import List, Literal
+from fogfun import *
+app = App("home")
+@dataclass
+class Plan:
+    to: int
+class Kettle(Function, app=app):
+    @on_request
+    def heat(self, PARAMETER): ...
+"""
+# A parameter, a body that does not fit it, and the reason.
+MISTAKES = [
+    ("*, to: int", {"to": "60.5"}, "Kettle.heat: `to` must be a whole number"),
+    ("*, to: int = 1", {"to": 60.5}, "`to` must be a whole number"),
+    ("*, to: int", {"to": ""}, "needs `to`"),
+    ("*, to: int", {}, "needs `to`"),
+    ("*, to: Literal['eco']", {"to": "hot"}, "`to` must be 'eco'"),
+    ("*, to: List[int]", {"to": [1, "a"]}, r"`to\[1\]` must be"),
+    ("to: int", "many", "`to` must be a whole number"),
+    ("to: int", "", "needs `to`"),
+    ("plan: Plan", {"to": 60.5}, "`plan.to` must be a whole number"),
+    ("plan: Plan", {}, "needs `plan.to`"),
+]
 
 
 class Refusals(unittest.TestCase):
@@ -61,3 +87,25 @@ class Refusals(unittest.TestCase):
         for method in ("top_up", "relay"):
             with self.assertRaises(Refuse):
                 shop.call("shop/card", "a", method)
+
+
+class MistypedRequests(unittest.TestCase):
+    def test_a_waiting_client_is_told_the_parameter_and_the_call_succeeds(self) -> None:
+        for parameter, body, reason in MISTAKES:
+            with self.subTest(parameter=parameter, body=body):
+                home = Harness(load(KETTLE, ("PARAMETER", parameter), postponed=False))
+                home._handler.on_rejection = lambda _: None
+                [(receiver, _, text)] = home.request("/home/kettle/a/heat", body).messages
+
+                self.assertEqual(receiver, CLIENT)
+                self.assertRegex(text.decode(), reason)
+
+    def test_without_a_waiting_client_the_request_is_rejected(self) -> None:
+        for parameter, body, reason in MISTAKES:
+            home = Harness(load(KETTLE, ("PARAMETER", parameter), postponed=False))
+            with self.subTest(parameter=parameter, body=body):
+                with self.assertRaisesRegex(Reject, reason) as raised:
+                    home._call(
+                        message_to("home/kettle", "a", body), None, encode_headers([("method", "heat")])
+                    )
+                self.assertIs(type(raised.exception), Reject)
