@@ -7,17 +7,18 @@ from __future__ import annotations
 
 import json
 import sys
-from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
 from .._values.json import read_json
 from .annotations import ModelType
+from .changes import Changed, find_change
 from .codec import Codec, Mismatch
 from .stored import StoredCodecs
 
 # How many of a model's errors a reason lists. Chosen: they fit into the summary that the node gets.
 _ERRORS_MAX = 3
+_UNCHANGED = "a model that reads its own JSON back unchanged"
 
 
 class Invalid(Mismatch):
@@ -42,8 +43,7 @@ class _ModelConverter:
 
     def load(self, plain: Any) -> Any:
         try:
-            # A strict model takes a text as a date only from JSON.
-            return self._reader.validate_json(json.dumps(plain, default=self._refuse))
+            return self._validate(plain)
         except self._pydantic.ValidationError as error:
             raise self._invalid(plain, error) from None
 
@@ -61,6 +61,28 @@ class _ModelConverter:
                 return read_json(self._writers[cls].dump_json(value, by_alias=True))
         raise Mismatch(self.description, value)
 
+    def dump_answer(self, value: Any) -> Any:
+        """Refuses a value that the asker would not get as it is."""
+        if type(value) not in self._model.classes:
+            raise Mismatch(self.description, value, "an answer must have exactly the declared class")
+
+        plain = self.dump(value)
+        try:
+            change = find_change(value, self._validate(plain))
+        except self._pydantic.ValidationError as error:
+            lacks_key = any(it["type"] == "missing" for it in error.errors())
+            advice = ". If that field has an alias, use an `alias` for both directions" if lacks_key else ""
+            raise Changed(_UNCHANGED, value, f"it refuses that JSON: {_reasons(error)}{advice}") from None
+
+        if change is not None:
+            part = f"`{change.lstrip('.')}`" if change else "it"
+            raise Changed(_UNCHANGED, value, f"{part} would arrive with another value")
+        return plain
+
+    def _validate(self, plain: Any) -> Any:
+        # A strict model takes a text as a date only from JSON.
+        return self._reader.validate_json(json.dumps(plain, default=self._refuse))
+
     @cached_property
     def _reader(self) -> Any:
         return self._adapter(self._model.hint)
@@ -76,11 +98,14 @@ class _ModelConverter:
         return self._pydantic.TypeAdapter(hint)
 
     def _invalid(self, value: Any, error: Any) -> Invalid:
-        reasons = "; ".join(map(_reason, error.errors()[:_ERRORS_MAX]))
-        return Invalid(self.description, value, reasons)
+        return Invalid(self.description, value, _reasons(error))
 
     def _refuse(self, value: Any) -> None:
         raise Mismatch(self.description, value)
+
+
+def _reasons(error: Any) -> str:
+    return "; ".join(map(_reason, error.errors()[:_ERRORS_MAX]))
 
 
 def _reason(error: dict[str, Any]) -> str:
@@ -93,17 +118,4 @@ class StrictCodecs(StoredCodecs):
     """The rules of stored values, but with models: for answers, and to choose an option of a union."""
 
     def _of_model(self, model: ModelType) -> Codec:
-        codec = model_codec(model)
-
-        def dump(value: Any) -> Any:
-            if type(value) not in model.classes:
-                raise Mismatch(codec.description, value, "an answer must have exactly the declared class")
-
-            plain = codec.dump(value)
-            with suppress(Invalid):
-                if codec.load(plain) == value:
-                    return plain
-            remedy = "use an `alias` for both directions, or a dataclass"
-            raise Mismatch("a model that reads its own JSON back unchanged", value, remedy)
-
-        return codec._replace(dump=dump)
+        return model_codec(model)._replace(dump=_ModelConverter(model).dump_answer)

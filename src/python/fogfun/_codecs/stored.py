@@ -13,6 +13,7 @@ from typing import Any, Callable
 
 from .._windows import WeightedWindow, Window
 from .annotations import Attribute, Attributes, Bound, Codecs, is_decimal
+from .changes import Changed, find_change
 from .codec import (
     ANY,
     SCALARS,
@@ -123,15 +124,19 @@ def _union(options: list[Codec]) -> Codec:
         raise Mismatch(either(options), plain)
 
     def dump(value: Any) -> Any:
+        changed = None
         for option in options:
             try:
                 plain = option.dump(value)
+            except Changed as error:
+                changed = error
+                continue
             except Mismatch:
                 continue
-            if load(plain) != value:
+            if find_change(value, load(plain)) is not None:
                 raise Mismatch("distinct in JSON from the earlier types of its union", value)
             return plain
-        raise Mismatch(either(options), value)
+        raise changed or Mismatch(either(options), value)
 
     return union(options, load, dump)
 

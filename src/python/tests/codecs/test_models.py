@@ -55,6 +55,36 @@ class Room(Function, app=app):
     def answered(self, answer: Union[Air, Failed], attempt: int):
         self.anything({"got": answer.reason if isinstance(answer, Failed) else answer})
 """
+LOOKUP = """from dataclasses import dataclass
+from datetime import datetime
+from typing import Annotated, Dict, List, Optional, Set, Union
+from zoneinfo import ZoneInfo
+import pydantic
+from fogfun import *
+app = App("home")
+FIRST = datetime(2027, 10, 31, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
+SECOND = FIRST.replace(fold=1)
+NAN = float("nan")
+# Pydantic 2.0 cannot read a `SecretStr` from JSON.
+Masked = Annotated[str, pydantic.PlainSerializer(lambda _: "***"), pydantic.Field(repr=False)]
+Password = Masked if pydantic.VERSION.startswith("2.0.") else pydantic.SecretStr
+@dataclass
+class Visit:
+    at: datetime
+class Level(pydantic.BaseModel):
+    metres: Optional[float]
+class Report(pydantic.BaseModel):
+    at: datetime
+    part: TYPE
+class Room(Function, app=app):
+    seen = Output("seen", str)
+    def report(self) -> ANSWER:
+        return Report(at=SECOND, part=VALUE)
+    def look_up(self):
+        self.ask(Room.of("b").report, timeout=5).then(self.answered)
+    def answered(self, answer: Union[Report, Failed]):
+        self.seen(answer.model_dump_json())
+"""
 SENT = {"PM2.5": 900, "day": "2027-01-02"}
 VALIDATED = {"PM2.5": 500, "day": "2027-01-02"}
 NEGATIVE = {"PM2.5": -1, "day": "2027-01-02"}
@@ -71,6 +101,12 @@ def taking(parameter: str) -> Harness:
 def reply(annotation: str, value: str) -> Any:
     edit = ("air: Air):\n        return air", f") -> {annotation}:\n        return {value}")
     return harness(edit).request("/home/room/a/echo", {}).reply
+
+
+def look_up(hint: str, value: str, answer: str = "Report") -> Any:
+    """Returns the JSON of the `Report` that another object has answered with."""
+    app = load(LOOKUP, ("TYPE", hint), ("VALUE", value), ("ANSWER", answer), postponed=False)
+    return published(Harness(app).call("home/room", "a", "look_up"))
 
 
 def findings(parameter: str) -> Any:
@@ -208,6 +244,43 @@ class Models(unittest.TestCase):
         edits = [("(alias=", "(serialization_alias="), ('{"PM2.5": 500,', '{"dust": 500,')]
         with self.assertRaisesRegex(TypeError, "reads its own JSON back.*use an `alias`"):
             harness(*edits).call("home/room", "a", "ask_object")
+
+    def test_an_answer_can_hold_a_time_of_the_hour_that_repeats(self) -> None:
+        first = "2027-10-31T02:30:00+02:00"
+        second = "2027-10-31T02:30:00+01:00"
+        for hint, value, expected in [
+            ("datetime", "FIRST", first),
+            ("List[datetime]", "[FIRST, SECOND]", [first, second]),
+            ("Set[datetime]", "{SECOND}", [second]),
+            ("Dict[datetime, datetime]", "{FIRST: SECOND}", {first: second}),
+            ("Visit", "Visit(FIRST)", {"at": first}),
+        ]:
+            for answer in ["Report", "Union[int, Report]"]:
+                with self.subTest(hint=hint, answer=answer):
+                    self.assertEqual(look_up(hint, value, answer), {"at": second, "part": expected})
+
+    def test_an_answer_that_would_change_names_the_field_and_no_alias(self) -> None:
+        for hint, value, expected in [
+            ("float", "NAN", "`part`"),
+            ("Optional[float]", "NAN", "`part` would arrive with another value"),
+            ("Password", "'topsecret'", "`part` would arrive"),
+            ("List[Level]", "[Level(metres=1), Level(metres=NAN)]", r"`part\[1\].metres` would arrive"),
+            ("Set[Optional[float]]", "{NAN}", "`part` would arrive"),
+            ("dict", "{'at': FIRST}", r"`part\['at'\]` would arrive"),
+        ]:
+            for answer in ["Report", "Union[int, Report]"]:
+                with self.subTest(hint=hint, answer=answer):
+                    with self.assertRaisesRegex(TypeError, f"reads its own JSON back.*{expected}") as raised:
+                        look_up(hint, value, answer)
+                    self.assertNotRegex(str(raised.exception), "alias|topsecret")
+
+    def test_a_dumped_model_leaves_out_none(self) -> None:
+        edit = ("    percent: int\n", "    percent: int\n    volts: Optional[float] = None\n")
+        dumped = 'Battery(percent=1).model_dump(mode="json", by_alias=True, exclude_none=True)'
+        room = harness(edit, ("result(air)", f"anything({dumped})"), ("return air", f"return {dumped}"))
+
+        self.assertEqual(published(room.publish("air/a", SENT)), {"percent": 1})
+        self.assertEqual(room.request("/home/room/a/echo", SENT).reply, {"percent": 1})
 
     def test_the_field_of_the_other_package_is_named(self) -> None:
         with self.assertRaisesRegex(Exception, "this is Pydantic's `Field`"):

@@ -313,6 +313,14 @@ class Dataclasses(Meters):
         self.do("self.other = WeightedWindow(self.now, self.now, 1, 2, 2, 2, 2, 2, 7, 2)")
         self.assertRegex(self.field("other"), r"^Window\(.*last=7.0\)$")
 
+    def test_a_union_takes_a_time_of_the_hour_that_repeats(self) -> None:
+        self.start(("other: int = 0", "other: Union[int, datetime, list[datetime]] = 0"))
+        for fold, offset in enumerate(["+02:00", "+01:00"]):
+            moment = f"datetime(2027, 10, 31, 2, 30, fold={fold}, tzinfo=ZoneInfo('Europe/Berlin'))"
+            for value, read in [(moment, "self.other"), (f"[{moment}]", "self.other[0]")]:
+                self.do(f"from zoneinfo import ZoneInfo; self.other = {value}")
+                self.do(f"assert {read}.isoformat() == '2027-10-31T02:30:00{offset}'")
+
     def test_a_union_returns_a_subclass_as_itself(self) -> None:
         for annotation in ["Union[Totals, Solar]", "Union[Solar, Totals]"]:
             self.start(("list[Totals]", f"list[{annotation}]"))
