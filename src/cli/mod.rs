@@ -29,6 +29,8 @@ mod describe;
 mod dev;
 mod dlq;
 mod doctor;
+#[cfg(feature = "tools")]
+mod environment;
 mod excerpt;
 #[cfg(feature = "flink")]
 mod flink;
@@ -200,6 +202,11 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
         }
     };
 
+    // This comes before cargo starts an application, so that its `main` has the variable from the start.
+    #[cfg(feature = "tools")]
+    if let Err(error) = environment::mark_dry_run(&top.command) {
+        return ended(Err(format!("cannot restart this program for a dry run: {error}").into()));
+    }
     if binary == BinaryKind::Stock
         && let Err(why) = cargo::pass_on(&top.command, rest)
     {

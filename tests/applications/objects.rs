@@ -221,6 +221,11 @@ impl Desk {
     }
 
     #[on_request]
+    fn dry_run(&self) -> String {
+        format!("dry run: {}", std::env::var("FOGFUN_DRY_RUN").unwrap_or_default())
+    }
+
+    #[on_request]
     fn receipt(&self, cx: &mut Cx<Self>) -> Reply<String> {
         cx.ask_and_reply(Self::PRINTER, HOUR, cx.me().printed())
     }

@@ -61,6 +61,17 @@ fn a_night_is_explained_replayed_and_kept_as_a_test() {
     assert!(stage.says(&["why", "home/meter", "x"]).starts_with("No calls"));
 }
 
+#[test]
+fn a_program_knows_that_it_is_replayed() {
+    let Some(mut stage) = stage() else { return };
+    let reply = "reply = 'dry run: ' + os.environ.get('FOGFUN_DRY_RUN', 'no')  # ";
+    stage.node.write_file("functions.py", &format!("import os\n{}", METER.replace("reply = ", reply)));
+    stage.start(&[FRAMES]);
+    assert_eq!(stage.ask("meter/x", "5"), "dry run: no");
+    stage.node.stop();
+    assert_replay(&stage, &[], 1, "dry run: 1");
+}
+
 /// The file has version 1, and every later FogFun must read it.
 #[test]
 fn a_saved_stretch_keeps_working() {

@@ -1,15 +1,12 @@
 //! The entry points for the command line: `deploy`, the option `--on`, and the variables for `replay`.
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-
 use super::fleet;
 use super::on;
 use super::passwd;
 use super::settings::env_file;
 use super::settings::site::Site;
 use crate::cli::arguments::{self, Deploy};
-use crate::cli::{Exit, Failure, help};
+use crate::cli::{Exit, Failure, environment, help};
 
 pub(in crate::cli) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
     fleet::deploy(arguments)
@@ -38,7 +35,5 @@ pub(in crate::cli) fn adopt_variables(board: Option<&str>) -> Result<(), Failure
     if missing.is_empty() {
         return Ok(());
     }
-    let mut arguments = std::env::args_os();
-    let mut command = Command::new(std::env::current_exe()?);
-    Err(command.arg0(arguments.next().unwrap_or_default()).args(arguments).envs(missing).exec().into())
+    Ok(environment::restart_with(missing)?)
 }

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::debugger::Debugger;
 use crate::cli::arguments::Dev;
 use crate::cli::cargo::Project;
+use crate::cli::environment::DRY_RUN_VARIABLE;
 use crate::cli::print_error;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::wiring::OPENED_FILES_VARIABLE;
@@ -94,6 +95,8 @@ impl<'a> NodeProcess<'a> {
             // This is an option and not a variable, because an older FogFun refuses an unknown option. It
             // would ignore a variable, and run live.
             command.arg("--for-dry-run");
+            // `dev` itself lacks this variable if the developer has chosen the dry run at the prompt.
+            command.env(DRY_RUN_VARIABLE, "1");
         } else {
             command.stdin(Stdio::null());
             dev_mark::set_if_new(data).map_err(|error| format!("{}: {error}", data.display()))?;

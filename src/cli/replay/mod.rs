@@ -18,6 +18,7 @@ use fogfun_module::{Application, Specification};
 use fogfun_worker::replay::ComparisonSide;
 
 use super::arguments::Replay;
+use super::environment::DRY_RUN_VARIABLE;
 use super::excerpt::{STANDARD_OUTPUT, excerpt, nothing_recorded};
 use super::temporary::TemporaryDirectory;
 use super::terminal::fit;
@@ -58,6 +59,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let recording = recording(arguments)?;
     print_error(&format!("Replaying the calls {}. Nothing is published.", covered(&recording.span)));
     print_error("A function that calls a service or switches a pin by itself will do so again.");
+    print_error(&format!("To prevent that, let it check the variable {DRY_RUN_VARIABLE}, which is now 1."));
 
     let application = Arc::new(link(module, arguments)?);
     let mut new = arguments.accept.then(|| Recording::new(recording.span.clone()));

@@ -84,7 +84,8 @@ fn a_dry_run_logs_in_at_the_listener_of_the_service() {
     user.start_as(DRY_RUN);
     user.enter("app/typed/temperature 99999");
     user.expect("out  app/typed/report reading 1:");
-    service.publish("-m 1 -u ada -P secret");
+    // On a busy machine the dry run may subscribe only at its second attempt, so the record is retained.
+    service.publish("-m 1 -r -u ada -P secret");
     user.expect("out  app/a/report reading 1:");
     let states = || service.run("fogfun state list").unwrap();
     wait_until("the service counts", WAIT_MAX, || states().contains("count"));
@@ -105,10 +106,13 @@ fn a_terminal_is_asked_at_the_start_and_when_a_reload_names_a_real_broker() {
         user.expect(QUESTION);
         user.enter(answer);
         user.enter(&format!("app/{room}/temperature 1"));
-        user.expect(&format!("out  app/{room}/report reading 1:"));
+        user.expect(&format!("out  app/{room}/report reading 1: 1.0 {room}"));
         user.enter("\x03");
         user.dev.take().unwrap().wait().unwrap();
     };
+    // The function's report says which kind of run it believes to be in.
+    user.edit("functions.py", "import fogfun", "import fogfun, os");
+    user.edit("functions.py", "°C", "{'dry' if os.getenv('FOGFUN_DRY_RUN') == '1' else 'live'}");
     user.port = free_port();
     user.start_as(ON_TERMINAL);
     user.expect(PROMPT);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
@@ -217,6 +218,34 @@ fn python_and_rust_ask_each_other_in_one_module_and_a_rejection_raises_no_alarm(
     expect(&node, "state export shop/stock", 0, "id,sold\ntea,4");
 }
 
+/// Returns the status and the body that a waiting client gets.
+fn post_to_desk(port: u16, path: &str, json: &str) -> String {
+    let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let head = "host: a\r\nconnection: close\r\nprefer: wait=60\r\ncontent-type: application/json";
+    let length = json.len();
+    write!(client, "POST /hotel/desk/{path} HTTP/1.1\r\n{head}\r\ncontent-length: {length}\r\n\r\n{json}")
+        .unwrap();
+    let response = std::io::read_to_string(client).unwrap();
+    format!("{} {}", &response[9..12], response.split_once("\r\n\r\n").unwrap().1.trim_end())
+}
+
+#[test]
+fn a_function_knows_that_it_is_replayed() {
+    let Some(home) = Home::new("out/#") else { return };
+    let mut node = node_of(&home);
+    let port = free_port();
+    let variables = [("OBJECTS", "desk"), ("PORT", &port.to_string())];
+    node.start_with(&variables);
+    node.wait_ready();
+    assert_eq!(post_to_desk(port, "a/dry_run", "{}"), "200 dry run:");
+    node.stop();
+
+    let mut replay = Command::new(node::example("objects"));
+    replay.current_dir(node.module_path().parent().unwrap()).envs(variables);
+    let output = replay.args(["replay", "--data"]).arg(node.data()).output().unwrap();
+    assert_says(&format!("{output:?}"), "dry run: 1");
+}
+
 #[test]
 fn a_client_gets_the_reason_of_a_rejection_and_status_names_a_failed_task() {
     let Some(home) = Home::new("out/#") else { return };
@@ -224,18 +253,7 @@ fn a_client_gets_the_reason_of_a_rejection_and_status_names_a_failed_task() {
     let port = free_port();
     node.start_with(&[("OBJECTS", "desk"), ("PORT", &port.to_string())]);
     node.wait_ready();
-    let post = |path: &str, json: &str| {
-        let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let head = "host: a\r\nconnection: close\r\nprefer: wait=60\r\ncontent-type: application/json";
-        let length = json.len();
-        write!(
-            client,
-            "POST /hotel/desk/{path} HTTP/1.1\r\n{head}\r\ncontent-length: {length}\r\n\r\n{json}"
-        )
-        .unwrap();
-        let response = std::io::read_to_string(client).unwrap();
-        format!("{} {}", &response[9..12], response.split_once("\r\n\r\n").unwrap().1.trim_end())
-    };
+    let post = |path, json| post_to_desk(port, path, json);
     assert_eq!(post("a/check_in", "2"), "200 2");
     assert_eq!(post("a/check_in", "2"), "422 the house is full");
     assert_says(&post("a/check_in", "{}"), "422 Desk::check_in cannot read `guests`");
