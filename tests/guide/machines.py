@@ -1,4 +1,4 @@
-"""Runs the application of docs/guide/machines.md against the servers of pymodbus and asyncua.
+"""Runs the applications of docs/guide/machines.md against the machines that heaters.py simulates.
 
     python3 tests/guide/machines.py FOGFUN
 
@@ -7,7 +7,9 @@ This Python needs StateFun's SDK and both libraries.
 
 import json
 import os
+import re
 import signal
+import subprocess
 import sys
 import time
 from functools import partial
@@ -22,6 +24,12 @@ from processes import Bed, Node, claim, kill, until  # noqa: E402
 
 PAGE = "machines.md"
 OUTAGE_SECONDS = 60
+MACHINE_PORTS = (5020, 5021, 5022, 4840)
+WITH_PYTHON = [
+    "env",
+    f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}",
+    f"PYTHONPATH={ROOT}/src/python",
+]
 
 
 class Plant:
@@ -29,16 +37,38 @@ class Plant:
 
     def __init__(self, bed: Bed, fogfun: Path) -> None:
         self.bed = bed
-        self.ports = {port: bed.port() for port in (8090, 5020, 4840)}
+        self.fogfun = fogfun
+        self.ports = {port: bed.port() for port in (8090, *MACHINE_PORTS)}
         self.start_machines()
+        self.node = self.start_node("node", "app.py", block(PAGE, "Read two machines", "python", 1))
 
-        app = bed.write("app.py", self.with_ports(block(PAGE, "Read two machines", "python", 1)))
-        path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
-        self.node = Node(bed, fogfun, "node", app, through=["env", path, f"PYTHONPATH={ROOT}/src/python"])
+    def start_node(self, name: str, file: str, code: str) -> Node:
+        return Node(
+            self.bed, self.fogfun, name, self.bed.write(file, self.with_ports(code)), through=WITH_PYTHON
+        )
 
     def start_machines(self) -> None:
         script = ROOT / "tests/guide/heaters.py"
-        self.machines = self.bed.start("machines", sys.executable, script, self.ports[5020], self.ports[4840])
+        self.machines = self.bed.start(
+            "machines", sys.executable, script, *map(self.ports.get, MACHINE_PORTS)
+        )
+
+    def events(self, words: str) -> list[str]:
+        """Returns the lines with these words that the machines have printed."""
+        lines = (self.bed.directory / "machines.log").read_text().splitlines()
+        return [line for line in lines if words in line]
+
+    def await_events(self, words: str, count: int) -> None:
+        total = len(self.events(words)) + count
+        until(f"{words} {count} more times", lambda: len(self.events(words)) >= total)
+
+    def replay(self, node: Node, file: str) -> None:
+        replay = self.bed.run(*WITH_PYTHON, self.fogfun, "replay", "--module", file, "--data", node.name)
+        assert re.search(r"[1-9]\d* \w+ replayed", replay.stdout), replay
+
+    def heat(self, machine: str, celsius: int, origin: str = "localhost:8090") -> None:
+        line = f"curl -H 'prefer: wait=60' -d to={celsius} {origin}/plant/{machine}/heat"
+        assert json.loads(self.run(line)) == {"wanted": celsius}
 
     def follow(self, heading: str) -> None:
         for command in commands(PAGE, heading, 1):
@@ -48,7 +78,7 @@ class Plant:
         return self.run(command.line).splitlines() == command.shown
 
     def await_readings(self, boiler: int, oven: int) -> None:
-        expected = [{"celsius": celsius, "fault": None} for celsius in (boiler, oven)]
+        expected = [{"celsius": celsius, "accepted": celsius, "fault": None} for celsius in (boiler, oven)]
         until(f"the heaters show {expected}", lambda: self.shown() == expected, pause=1)
 
     def await_faults(self) -> None:
@@ -64,17 +94,55 @@ class Plant:
         return self.bed.run("env", "no_proxy=*", "sh", "-c", self.with_ports(line)).stdout
 
     def with_ports(self, text: str) -> str:
-        for port, free in self.ports.items():
-            text = text.replace(f":{port}", f":{free}").replace(f"={port}", f"={free}")
-        return text
+        return re.sub(r"\b\d{4}\b", lambda number: str(self.ports.get(int(number[0]), number[0])), text)
 
 
-def trial(plant: Plant) -> None:
+def set_points(plant: Plant) -> None:
     plant.follow("Read two machines")
     plant.follow("Write a set point")
     plant.await_readings(boiler=60, oven=180)
-    claim("both machines are read, and get their set points")
+    claim("both machines are read, and get their set points, the oven without a time stamp")
 
+    plant.heat("boiler/main", 90)
+    plant.heat("oven/main", 250)
+    plant.await_readings(boiler=85, oven=200)
+    writes = plant.events("is written")
+    plant.await_events("boiler is polled", 4)
+    assert plant.events("is written") == writes
+    assert writes.count("boiler is written 90.0") == 1
+    claim("a set point that the machine limits is not written again")
+
+    plant.heat("oven/main", 180)
+    plant.await_readings(boiler=85, oven=180)
+    claim("a new set point after a limited one is written")
+
+
+def dry_runs(plant: Plant) -> None:
+    writes = plant.events("is written")
+    stop(plant.node.process)
+    polls = plant.events("boiler is polled")
+    plant.replay(plant.node, "app.py")
+    assert plant.events("boiler is polled") != polls
+    assert plant.events("is written") == writes
+    claim("a replay polls the machines, and writes nothing")
+
+    command = [*WITH_PYTHON, plant.fogfun, "dev", "app.py", "--dry-run", "--page", "off"]
+    dev = plant.bed.start("dev", *command, stdin=subprocess.PIPE)
+    log = plant.bed.directory / "dev.log"
+    origin = until("the dry run listens", lambda: re.search(r"listens at (http\S+)", log.read_text()))[1]
+    until("the dry run serves", lambda: "is serving" in log.read_text())
+    plant.heat("boiler/main", 40, origin)
+    plant.heat("oven/main", 40, origin)
+    plant.await_events("boiler is polled", 3)
+    stop(dev)
+    assert plant.events("is written") == writes
+    claim("a dry run polls the machines, and writes nothing")
+
+    plant.node.start()
+    plant.await_readings(boiler=85, oven=180)
+
+
+def outages(plant: Plant) -> None:
     plant.machines.send_signal(signal.SIGSTOP)
     plant.await_faults()
     claim("a machine that hangs shows a fault, and no reading")
@@ -89,7 +157,7 @@ def trial(plant: Plant) -> None:
     claim("after a minute's outage and a kill of the node, both machines get their newest set points")
 
     plant.machines.send_signal(signal.SIGUSR1)
-    broken = {"celsius": None, "fault": "the sensor has no reading"}
+    broken = {"celsius": None, "accepted": 180, "fault": "the sensor has no reading"}
     until("the oven shows its broken sensor", lambda: broken in plant.shown(), pause=1)
     claim("a temperature of NaN is a fault")
 
@@ -101,6 +169,51 @@ def trial(plant: Plant) -> None:
     claim("the outages leave no dead letter and no traceback")
 
 
+def further_machine(plant: Plant) -> None:
+    lines = block(PAGE, "Add a machine", "diff", 1).splitlines(keepends=True)
+    old = "".join(line[1:] for line in lines if not line.startswith("+"))
+    new = "".join(line[1:] for line in lines if not line.startswith("-"))
+    stop(plant.node.process)
+    plant.node = plant.start_node(
+        "node", "app.py", block(PAGE, "Read two machines", "python", 1).replace(old, new)
+    )
+
+    plant.follow("Add a machine")
+    claim("one class polls a second boiler, and reads its temperature below zero")
+
+    plant.heat("boiler/annex", 30)
+    until(
+        "the annex gets its set point", lambda: plant.events("annex is written") == ["annex is written 30.0"]
+    )
+    assert not plant.events("boiler is written 30.0")
+    claim("each boiler has its own set point")
+
+
+def gateway(plant: Plant) -> None:
+    node = plant.start_node("cellar", "cellar.py", block(PAGE, "Devices behind a gateway", "python", 1))
+    plant.await_events("gateway accepts", 3)
+    expected = ["id,watts", "1,100", "3,300"]
+    until(
+        "the meters are read",
+        lambda: set(expected) <= set(node.ask("state", "export", "cellar/meter").split()),
+    )
+    assert not plant.events("gateway refuses")
+    claim("the meters behind a gateway share its connection, and a silent one holds up no other")
+
+    stop(node.process)
+    connections = plant.events("gateway")
+    plant.replay(node, "cellar.py")
+    assert plant.events("gateway") == connections
+    claim("a replay leaves the gateway's connection to the service")
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    process.terminate()
+    process.wait()
+
+
 if __name__ == "__main__":
     with Bed() as bed:
-        trial(Plant(bed, Path(sys.argv[1]).resolve()))
+        plant = Plant(bed, Path(sys.argv[1]).resolve())
+        for trial in (set_points, dry_runs, outages, further_machine, gateway):
+            trial(plant)

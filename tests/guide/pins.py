@@ -18,6 +18,9 @@ sys.path.append(str(ROOT / "tests/trials/support"))
 from pages import block  # noqa: E402
 from processes import Bed, Node, claim, until  # noqa: E402
 
+PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+WITH_PYTHON = ["env", "no_proxy=*", f"PATH={PATH}", f"PYTHONPATH={ROOT}/src/python"]
+
 # Mock pins exist only inside the program. This code logs the relay's pin, and lets SIGUSR1 press the button.
 WIRES = """
 import os, signal
@@ -82,6 +85,12 @@ def relay_and_button(bed: Bed, fogfun: Path) -> None:
     assert await_event("released") == second
     claim("a clean stop releases the relay's pin")
 
+    node.process.wait()
+    log.write_text("")
+    assert "replayed" in replay(bed, node)
+    assert log.read_text() == ""
+    claim("a replay opens no pin")
+
 
 def slow_handler(bed: Bed, fogfun: Path) -> None:
     log = bed.write("pins.log", "")
@@ -96,16 +105,27 @@ def slow_handler(bed: Bed, fogfun: Path) -> None:
 
 def serial_meter(bed: Bed, fogfun: Path) -> None:
     meter, port = os.openpty()
+    questions = []
 
     def answer() -> None:
         with open(meter, "r+b", buffering=0) as wire:
             while wire.readline() == b"TOTAL?\n":
+                questions.append(b"TOTAL?")
                 wire.write(b"1234.5\r\n")
 
     threading.Thread(target=answer, daemon=True).start()
     node = start(bed, fogfun, code_of("A serial meter").replace("/dev/ttyUSB0", os.ttyname(port)))
     await_field(node, "cellar/meter", "main", "1234.5")
     claim("the meter is read through its serial port")
+
+    until("the meter has been asked several times", lambda: len(questions) > 5)
+    node.process.terminate()
+    node.process.wait()
+    asked_before = len(questions)
+    assert "replayed" in replay(bed, node)
+    # The meter's thread may count the node's last question late, if the stop has cut it off.
+    assert len(questions) <= asked_before + 1
+    claim("a replay sends the meter nothing")
 
 
 def code_of(heading: str) -> str:
@@ -114,8 +134,11 @@ def code_of(heading: str) -> str:
 
 def start(bed: Bed, fogfun: Path, code: str) -> Node:
     """Neither application has a topic, so the node connects to no broker."""
-    variables = [f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", f"PYTHONPATH={ROOT}/src/python"]
-    return Node(bed, fogfun, "node", bed.write("app.py", code), through=["env", "no_proxy=*", *variables])
+    return Node(bed, fogfun, "node", bed.write("app.py", code), through=WITH_PYTHON)
+
+
+def replay(bed: Bed, node: Node) -> str:
+    return bed.run(*WITH_PYTHON, node.program, "replay", "--data", node.name).stdout
 
 
 def await_field(node: Node, function: str, id: str, value: str) -> None:
