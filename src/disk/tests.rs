@@ -270,7 +270,7 @@ fn the_bytes_written_are_the_pages_of_log_and_base() {
 
 #[test]
 fn the_offset_that_638647f_has_stored_is_read() {
-    let entries = released_log("638647f-moved");
+    let entries = released_log("638647f/moved");
     let key = Key::Accepted { id: "example/fridges", incarnation: topic_number("readings"), number: 0 };
     let (key, value) = entries.iter().find(|(stored, _)| Key::decode(stored) == Some(key)).unwrap();
     let (_, _, position) = position_of(key, value).unwrap();
@@ -281,5 +281,5 @@ fn the_offset_that_638647f_has_stored_is_read() {
 #[test]
 fn the_sample_of_0b7a19d_has_the_client_with_a_will() {
     let stored = include_bytes!("../../tests/golden/0b7a19d-client-with-will");
-    assert_eq!(released_log("0b7a19d-home")[&b"\x00\x00\x10lamp"[..]], stored);
+    assert_eq!(released_log("0b7a19d/home")[&b"\x00\x00\x10lamp"[..]], stored);
 }

@@ -1,9 +1,9 @@
 //! Promise: the data of every released version opens completely, without manual steps.
 //!
-//! The fridge example of each commit wrote `tests/released/COMMIT.tar.gz` (see `tests/released/make`) and was
-//! ended by SIGKILL. Each of three fridges has the number of readings in the file `readings`. The attic has
-//! one more, which was too warm and whose alarm was never published. The kitchen also has one more, whose
-//! alarm is a pending timer. One reading of the cellar is a dead letter.
+//! The fridge example of the first three commits wrote `tests/released/COMMIT/fridges.tar.gz` (see
+//! `tests/released/make`), and was ended by SIGKILL. Each of three fridges has the number of readings in the
+//! file `readings`. The attic has one more, which was too warm and whose alarm was never published. The
+//! kitchen also has one more, whose alarm is a pending timer. One reading of the cellar is a dead letter.
 
 mod classes;
 mod connectors;
@@ -43,7 +43,7 @@ fn released(name: &str) -> PathBuf {
 fn node(commit: &str, binary: &Path) -> (Node, u64) {
     let module = std::fs::read_to_string(released("251d80b/fridge/module.yaml")).unwrap();
     let node = Node::new(binary, &module, &[]);
-    unpack(commit, &node);
+    unpack(&format!("{commit}/fridges"), &node);
     let readings = std::fs::read_to_string(node.data().with_file_name("readings")).unwrap();
     (node, readings.trim().parse().unwrap())
 }

@@ -5,7 +5,7 @@ In the repository's root, with the Fridge of the released version:
     . tests/trials/kafka/tools.sh && fetch_flink
     PYTHONPATH+=:tests/trials/kafka $tools/python/bin/python tests/released/make_moved.py FRIDGE ARCHIVE
 
-`tests/operation/released/moved.rs` says what is in it.
+`src/disk/tests.rs` says what is in it.
 """
 
 import json

@@ -23,14 +23,14 @@ fn fridge_on(archive: &str) -> Node {
 /// Twelve fridges have 2,500 readings each, part in the base and part in the log. One more is warm.
 #[test]
 fn states_timer_dead_letter_and_snapshot_are_whole() {
-    assert_fridges_are_whole("638647f-fridges");
-    assert_fridges_are_whole("0b7a19d-fridges");
-    assert_fridges_are_whole("ef6d19e-fridges");
-    assert_fridges_are_whole("b7648e9-fridges");
-    assert_fridges_are_whole("8ab88cc-fridges");
-    assert_fridges_are_whole("0d7a165-fridges");
-    assert_fridges_are_whole("da97ada-fridges");
-    assert_fridges_are_whole("8a4b1a8-fridges");
+    assert_fridges_are_whole("638647f/fridges");
+    assert_fridges_are_whole("0b7a19d/fridges");
+    assert_fridges_are_whole("ef6d19e/fridges");
+    assert_fridges_are_whole("b7648e9/fridges");
+    assert_fridges_are_whole("8ab88cc/fridges");
+    assert_fridges_are_whole("0d7a165/fridges");
+    assert_fridges_are_whole("da97ada/fridges");
+    assert_fridges_are_whole("8a4b1a8/fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -57,14 +57,14 @@ fn assert_fridges_are_whole(archive: &str) {
 /// The client `absent` has a persistent session with 30 queued results, and two values are retained.
 #[test]
 fn a_persistent_session_and_retained_values_are_whole() {
-    assert_listener_is_whole("638647f-listener");
-    assert_listener_is_whole("0b7a19d-listener");
-    assert_listener_is_whole("ef6d19e-listener");
-    assert_listener_is_whole("b7648e9-listener");
-    assert_listener_is_whole("8ab88cc-listener");
-    assert_listener_is_whole("0d7a165-listener");
-    assert_listener_is_whole("da97ada-listener");
-    assert_listener_is_whole("8a4b1a8-listener");
+    assert_listener_is_whole("638647f/listener");
+    assert_listener_is_whole("0b7a19d/listener");
+    assert_listener_is_whole("ef6d19e/listener");
+    assert_listener_is_whole("b7648e9/listener");
+    assert_listener_is_whole("8ab88cc/listener");
+    assert_listener_is_whole("0d7a165/listener");
+    assert_listener_is_whole("da97ada/listener");
+    assert_listener_is_whole("8a4b1a8/listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {
@@ -92,7 +92,7 @@ fn assert_listener_is_whole(archive: &str) {
 /// a schedule are dead letters. A test in `src/kafka/values.rs` reads its offset.
 #[test]
 fn a_moved_application_stays_on_flink_and_its_schedule_goes_on() {
-    let mut node = fridge_on("638647f-moved");
+    let mut node = fridge_on("638647f/moved");
     assert_eq!(node.dead_letters().len(), 6);
     let refusal = String::from_utf8(node.command(&["state", "list"]).stderr).unwrap();
     assert!(refusal.contains("has moved to Flink"), "{refusal}");

@@ -20,9 +20,9 @@ const END: &str = "pump/end";
 #[test]
 fn each_output_sends_its_queue_and_a_removed_object_is_cleared() {
     let Some(path) = path_with_sdk() else { return };
-    assert_pumps_are_whole("0d7a165-outputs", &path);
-    assert_pumps_are_whole("da97ada-outputs", &path);
-    assert_pumps_are_whole("8a4b1a8-outputs", &path);
+    assert_pumps_are_whole("0d7a165/outputs", &path);
+    assert_pumps_are_whole("da97ada/outputs", &path);
+    assert_pumps_are_whole("8a4b1a8/outputs", &path);
 }
 
 fn assert_pumps_are_whole(archive: &str, path: &str) {
@@ -66,7 +66,7 @@ fn both_shared_outboxes_send_their_results_before_the_backlogs() {
     let fields = ["pump/north/power", "pump/north/total/litres"];
     let live = subscribe(&broker, "live");
 
-    let mut node = start("da97ada-outboxes", &path, &broker);
+    let mut node = start("da97ada/outboxes", &path, &broker);
     wait_until("the node has published its queues", 4 * WAIT_MAX, || {
         live.records().len() >= 4 * 40 && has_sent_all(&node)
     });

@@ -159,13 +159,13 @@ fn node_of(commit: &str, folder: &str, files: &[&str]) -> Node {
 #[test]
 fn waiting_requests_and_an_open_window_are_whole() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
-    assert_home_is_whole("0b7a19d-home", &python);
-    assert_home_is_whole("ef6d19e-home", &python);
-    assert_home_is_whole("b7648e9-home", &python);
-    assert_home_is_whole("8ab88cc-home", &python);
-    assert_home_is_whole("0d7a165-home", &python);
-    assert_home_is_whole("da97ada-home", &python);
-    assert_home_is_whole("8a4b1a8-home", &python);
+    assert_home_is_whole("0b7a19d/home", &python);
+    assert_home_is_whole("ef6d19e/home", &python);
+    assert_home_is_whole("b7648e9/home", &python);
+    assert_home_is_whole("8ab88cc/home", &python);
+    assert_home_is_whole("0d7a165/home", &python);
+    assert_home_is_whole("da97ada/home", &python);
+    assert_home_is_whole("8a4b1a8/home", &python);
 }
 
 /// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
@@ -176,7 +176,7 @@ fn a_stored_will_is_published() {
     }
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
     std::thread::scope(|scope| {
-        for archive in ["0d7a165-home", "da97ada-home", "8a4b1a8-home"] {
+        for archive in ["0d7a165/home", "da97ada/home", "8a4b1a8/home"] {
             scope.spawn(|| assert_will_is_published(archive, &python));
         }
     });

@@ -22,10 +22,10 @@ use crate::support::wire::{self, Publish, Qos, Received, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const SAMPLES: [Sample; 4] = [
-    Sample { archive: "8ab88cc-sites", key: "579c550982691df7-64-1-40883006" },
-    Sample { archive: "0d7a165-sites", key: "5ecacf8984299b42-64-1-40883006" },
-    Sample { archive: "da97ada-sites", key: "fab81040c9a18f2b-64-1-40883006" },
-    Sample { archive: "8a4b1a8-sites", key: "17d25da817d53d24-64-1-40883006" },
+    Sample { archive: "8ab88cc/sites", key: "579c550982691df7-64-1-40883006" },
+    Sample { archive: "0d7a165/sites", key: "5ecacf8984299b42-64-1-40883006" },
+    Sample { archive: "da97ada/sites", key: "fab81040c9a18f2b-64-1-40883006" },
+    Sample { archive: "8a4b1a8/sites", key: "17d25da817d53d24-64-1-40883006" },
 ];
 
 struct Sample {
@@ -157,8 +157,8 @@ fn a_released_report_is_shown_under_the_released_names() {
     let [port, metrics] = [free_port(), free_port()];
     let mut hub = Node::new(Path::new(FOGFUN), &read("8ab88cc/sites.yaml"), &["--page", "off"]);
     hub.add_arguments(&["--metrics", &format!("127.0.0.1:{metrics}")]);
-    unpack_folder("8ab88cc-sites", "hub/users", &hub);
-    unpack_folder("8ab88cc-sites", "shop/north.password", &hub);
+    unpack_folder("8ab88cc/sites", "hub/users", &hub);
+    unpack_folder("8ab88cc/sites", "shop/north.password", &hub);
     let password = std::fs::read_to_string(hub.module_path().with_file_name("north.password")).unwrap();
     hub.start_with(&[("HUB", &port.to_string())]);
     hub.wait_ready();

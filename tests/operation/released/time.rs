@@ -34,7 +34,7 @@ fn events_until(last: &str, id: &str, zone: &str) -> Option<Vec<String>> {
     let mut node =
         Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &read("module.yaml"), &["--page", "off"]);
     node.write_file("app.py", &read("app.py"));
-    unpack("8a4b1a8-time", &node);
+    unpack("8a4b1a8/time", &node);
 
     node.start_with(&[("PATH", &path), ("PYTHONPATH", MODULE), ("ZONE", zone)]);
     node.wait_ready();
