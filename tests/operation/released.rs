@@ -5,6 +5,7 @@
 //! file `readings`. The attic has one more, which was too warm and whose alarm was never published. The
 //! kitchen also has one more, whose alarm is a pending timer. One reading of the cellar is a dead letter.
 
+mod carried;
 mod classes;
 mod connectors;
 mod objects;
@@ -219,8 +220,10 @@ fn a_node_goes_on_from_a_released_directory() {
 #[test]
 fn names_of_released_versions_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let commits =
-        ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165", "da97ada", "8a4b1a8"];
+    let commits = [
+        "251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165", "da97ada", "8a4b1a8",
+        "54eec73",
+    ];
     let names = commits.map(|commit| released(commit).join("names.txt"));
     let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
     let mut missing = parse_names(&names);

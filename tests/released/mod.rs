@@ -105,3 +105,10 @@ mod commit_0d7a165 {
 mod commit_da97ada {
     mod names;
 }
+
+#[path = "54eec73"]
+mod commit_54eec73 {
+    mod names;
+    #[path = "thermostat/main.rs"]
+    mod thermostat;
+}

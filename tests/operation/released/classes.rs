@@ -18,13 +18,14 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 6] = [
+const ARCHIVES: [&str; 7] = [
     "ef6d19e/classes",
     "b7648e9/classes",
     "8ab88cc/classes",
     "0d7a165/classes",
     "da97ada/classes",
     "8a4b1a8/classes",
+    "54eec73/classes",
 ];
 
 fn meter(archive: &str) -> Node {

@@ -24,7 +24,7 @@ use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 16] = [
+const TESTED_FOLDERS: [&str; 17] = [
     NEW,
     "35cf874/python",
     "638647f/python",
@@ -41,6 +41,7 @@ const TESTED_FOLDERS: [&str; 16] = [
     "0d7a165/python/water",
     "da97ada/python",
     "8a4b1a8/python",
+    "54eec73/python",
 ];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
@@ -166,6 +167,7 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("0d7a165/home", &python);
     assert_home_is_whole("da97ada/home", &python);
     assert_home_is_whole("8a4b1a8/home", &python);
+    assert_home_is_whole("54eec73/home", &python);
 }
 
 /// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
@@ -176,7 +178,7 @@ fn a_stored_will_is_published() {
     }
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
     std::thread::scope(|scope| {
-        for archive in ["0d7a165/home", "da97ada/home", "8a4b1a8/home"] {
+        for archive in ["0d7a165/home", "da97ada/home", "8a4b1a8/home", "54eec73/home"] {
             scope.spawn(|| assert_will_is_published(archive, &python));
         }
     });

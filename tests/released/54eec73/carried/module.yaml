@@ -1,0 +1,2 @@
+kind: fogfun.python.v1/app
+spec: {file: app.py}
