@@ -41,8 +41,6 @@ services:
       - data:/var/lib/fogfun
     read_only: true
     cap_drop: [ALL]
-    # A connection to a board without power ends after 3 s instead of 15 min.
-    sysctls: { net.ipv4.tcp_retries2: 3 }
     # Peers find a container only once it is healthy, so its health does not depend on them. A changed
     # program must serve within 100 s.
     healthcheck: { interval: 10s, timeout: 10s, retries: 5, start_period: 60s }

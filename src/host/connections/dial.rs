@@ -19,6 +19,9 @@ use super::stream::Stream;
 use super::timeout::timeout;
 use super::tls;
 
+/// The kernel counts the interval of TCP keepalive probes in whole seconds.
+pub(crate) const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// Connects to `server` within `time_max`, with TLS if `tls` yields a configuration.
 pub(crate) async fn open(
     server: &ServerAddress,
@@ -70,7 +73,7 @@ async fn tcp(host: &str, port: u16, time_max: Duration) -> io::Result<Async<TcpS
 
 /// Enables TCP keepalive, because a peer that loses power does not close its connections.
 fn watch(socket: &Async<TcpStream>, interval: Duration) -> rustix::io::Result<()> {
-    let interval = interval.max(Duration::from_secs(1));
+    let interval = interval.max(PROBE_INTERVAL_MIN);
     sockopt::set_tcp_keepidle(socket, interval)?;
     sockopt::set_tcp_keepintvl(socket, interval)?;
     sockopt::set_tcp_keepcnt(socket, 3)?;

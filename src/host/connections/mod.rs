@@ -18,5 +18,5 @@ pub(super) mod session_cleanup;
 pub(super) mod stream;
 pub mod timeout;
 pub mod tls;
-mod transfer;
+pub(super) mod transfer;
 mod web_socket;

@@ -39,7 +39,7 @@ impl TransferSample {
 }
 
 /// Whether bytes wait only because the other side has no room for them.
-pub(super) fn is_window_closed(socket: &impl AsFd) -> bool {
+pub(crate) fn is_window_closed(socket: &impl AsFd) -> bool {
     has_nothing_in_flight(socket) && unacknowledged_bytes(socket) > 0
 }
 

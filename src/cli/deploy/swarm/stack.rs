@@ -106,7 +106,6 @@ impl Stack {
             "volumes": volumes,
             "read_only": true,
             "cap_drop": ["ALL"],
-            "sysctls": { "net.ipv4.tcp_retries2": 3 },
             "healthcheck": { "interval": "10s", "timeout": "10s", "retries": 5, "start_period": "60s" },
             "stop_grace_period": "100s",
             "logging": logging(),

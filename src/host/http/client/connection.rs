@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
-use fogfun_core::remote::url::Url;
+use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_http::FullBody;
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
 use rustls::ClientConfig;
 use smol::Task;
+use smol::future::or;
 
 use super::failure;
 use super::socket::{Socket, SocketActivity};
@@ -57,7 +58,10 @@ pub(super) async fn open(
     if is_of_egress {
         socket.discard_unsent(route.transport.call);
     }
+    let is_of_remote_function = !is_of_egress && matches!(url.server, ServerAddress::Tcp { .. });
+    let silence_limit = is_of_remote_function.then(|| socket.limit_silence(route.transport.connect));
     let traffic = socket.traffic();
+
     let mut builder = Builder::new();
     builder
         .allow_spaces_after_header_name_in_responses(is_of_egress)
@@ -67,7 +71,10 @@ pub(super) async fn open(
     let Some(executor) = shared.executor.upgrade() else {
         return Err(AttemptFailure::new(AttemptFailureKind::Broken, "the node is stopping"));
     };
-    let driver = executor.spawn(connection);
+    let driver = match silence_limit {
+        Some(limit) => executor.spawn(or(connection, async { match limit.await {} })),
+        None => executor.spawn(connection),
+    };
     let ttl = route.transport.pool_ttl.mul_f64(1.0 + fastrand::f64() * TTL_JITTER);
     Ok(Connection { sender, traffic, opened_at: Instant::now(), ttl, driver })
 }

@@ -1,6 +1,7 @@
 //! Adapts a socket to hyper's I/O traits, and tracks its traffic for counters and timeouts.
 
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -14,16 +15,21 @@ use rustix::net::sockopt::set_socket_linger;
 use smol::Timer;
 
 use super::SocketCounters;
+use crate::connections::dial::PROBE_INTERVAL_MIN;
 use crate::connections::stream::Stream;
+use crate::connections::transfer::is_window_closed;
 
 /// The size of the read buffer that all connections share.
 pub(crate) const READ_BYTES: usize = 16 * 1024;
+
+/// An idle connection gets two keepalive probes in this time, so one lost packet does not break it.
+const SILENT_INTERVALS_MAX: u32 = 3;
 
 /// The read buffer that all connections share. It holds no data across an await.
 pub(crate) type ScratchBuffer = Rc<RefCell<Vec<u8>>>;
 
 pub(crate) struct Socket {
-    stream: Stream,
+    stream: Rc<Stream>,
     scratch: ScratchBuffer,
     counters: Rc<SocketCounters>,
     traffic: Rc<SocketActivity>,
@@ -85,7 +91,7 @@ impl Socket {
             is_unanswered: Cell::new(false),
             tap: RefCell::new(None),
         };
-        Self { stream, scratch, counters, traffic: Rc::new(traffic), discards_unsent: false }
+        Self { stream: Rc::new(stream), scratch, counters, traffic: Rc::new(traffic), discards_unsent: false }
     }
 
     /// Makes a close during a request reset the connection, also if the process is killed. The kernel would
@@ -94,6 +100,23 @@ impl Socket {
     pub(super) fn discard_unsent(&mut self, time_max: Duration) {
         self.stream.set_user_timeout(time_max);
         self.discards_unsent = set_socket_linger(&self.stream, Some(Duration::ZERO)).is_ok();
+    }
+
+    /// Returns a future that makes the kernel break the connection if the peer's machine is silent for
+    /// [`SILENT_INTERVALS_MAX`] intervals, as after a power cut. TCP keepalive notices that only while all
+    /// sent bytes are acknowledged. The future keeps the socket open.
+    pub(super) fn limit_silence(&self, interval: Duration) -> impl Future<Output = Infallible> + use<> {
+        let stream = Rc::clone(&self.stream);
+        let interval = interval.max(PROBE_INTERVAL_MIN);
+        async move {
+            loop {
+                // The kernel would also apply the timeout to a busy server that has not read a large request
+                // yet. Zero turns the timeout off.
+                let intervals = if is_window_closed(&stream) { 0 } else { SILENT_INTERVALS_MAX };
+                stream.set_user_timeout(interval * intervals);
+                Timer::after(interval).await;
+            }
+        }
     }
 
     pub(crate) fn traffic(&self) -> Rc<SocketActivity> {

@@ -1,6 +1,7 @@
 //! Tests the client against loopback servers that each misbehave in one way.
 
 mod server;
+mod silence;
 mod tls;
 
 use std::collections::VecDeque;
