@@ -30,6 +30,13 @@ vrrp_script serves {
   rise 1
   init_fail
 }
+# dhcpcd removes a board's own address at each loss of the link. Without it, the ARP requests for the adverts have
+# the sender 0.0.0.0, which the other boards take for a conflict with their addresses. The option track_src_ip
+# does not prevent that. This command fails while the address is missing.
+vrrp_script has_own_address {
+  script "$(command -v ip) route get $own from $own"
+  interval 1
+}
 vrrp_instance fogfun {
   interface $interface
   virtual_router_id $((${address##*.} % 255 + 1))
@@ -41,8 +48,9 @@ vrrp_instance fogfun {
   priority 254
   # Without this, the devices can stay with a board that was cut off from the others.
   garp_master_refresh 5
-  # With multicast, a router with the same id would move the address.
+  # keepalived receives only at this address. Its default is the interface's first, which the others may not know.
   unicast_src_ip $own
+  # With multicast, a router with the same id would move the address.
   unicast_peer {
 $(tr , '\n' <<<"$boards" | grep -vxF "$own")
   }
@@ -52,6 +60,7 @@ $(tr , '\n' <<<"$boards" | grep -vxF "$own")
   }
   track_script {
     serves
+    has_own_address
   }
 }
 END
