@@ -105,8 +105,37 @@ pub(crate) fn find_holder<'b>(address: Ipv4Addr, boards: &[&'b BoardFacts]) -> R
     }
 }
 
+/// Returns what `status --on` says about the address, or else the problem. `others` are the other boards that
+/// have answered, or `None` if they were not asked.
+pub(crate) fn describe(
+    address: Ipv4Addr,
+    named: &BoardFacts,
+    others: Option<&[BoardFacts]>,
+) -> Result<String, String> {
+    let Some(others) = others else { return describe_one_board(address, named) };
+    let all: Vec<&BoardFacts> = std::iter::once(named).chain(others).collect();
+    let holder = find_holder(address, &all)?;
+    check_successors(address, &all)?;
+    Ok(format!("{address} is on {holder}"))
+}
+
+fn describe_one_board(address: Ipv4Addr, board: &BoardFacts) -> Result<String, String> {
+    let login = &board.login;
+    let not_asked = "The other boards were not asked about it. To ask them, run this in the application's \
+                     folder, and name the board as deploy.conf does.";
+    match (board.network.holds_shared, check_successors(address, &[board])) {
+        (true, Ok(())) => Ok(format!("{address} is on {login}. {not_asked}")),
+        (false, Ok(())) => Ok(format!("{address} is not on {login}, whose keepalived runs. {not_asked}")),
+        (true, Err(problem)) => Err(format!("{problem}\n{not_asked}")),
+        (false, Err(_)) => Err(format!(
+            "{login} does not hold {address}, and its keepalived would not take it over. Devices cannot \
+             connect unless another board holds it. `fogfun deploy` sets the address up again.\n{not_asked}"
+        )),
+    }
+}
+
 /// Returns a problem if one of these boards would not take the address over.
-pub(crate) fn check_successors(address: Ipv4Addr, boards: &[&BoardFacts]) -> Result<(), String> {
+fn check_successors(address: Ipv4Addr, boards: &[&BoardFacts]) -> Result<(), String> {
     let unready: Vec<&str> =
         boards.iter().filter(|it| !it.network.runs_keepalived).map(|it| it.login.as_str()).collect();
     if unready.is_empty() {

@@ -7,7 +7,7 @@ pub(crate) struct NetworkFacts {
     pub(crate) interfaces: Vec<InterfaceAddress>,
     /// The settings of the shared address, as words `name=value`.
     pub(crate) shared_settings: Option<String>,
-    /// Whether the service of the shared address runs, and starts with the board.
+    /// Whether the service of the shared address runs, starts with the board, and finds its own address.
     pub(crate) runs_keepalived: bool,
     /// Whether another keepalived runs, or starts with the board.
     pub(crate) has_other_keepalived: bool,

@@ -1,17 +1,23 @@
 # The facts and the steps for `fogfun deploy --address`, which both back ends share. network.rs parses the facts.
 shared_home=/opt/fogfun/address shared_unit=/etc/systemd/system/fogfun-address.service
 
-shared_address() { content $shared_home/settings | tr ' ' '\n' | sed -n 's/^address=//p'; }
+shared_setting() { content $shared_home/settings | tr ' ' '\n' | sed -n "s/^$1=//p"; }
+shared_address() { shared_setting address; }
 
 # Every board has the shared address on `lo`, and only the holder has it on another interface.
-holds_shared_address() {
-    local shared
-    shared=$(shared_address)
-    [ "$shared" ] && ip -o -4 address show to "$shared" | grep -qvE '^[0-9]+: lo '
+holds_shared_address() { ip -o -4 address show to "$(shared_address)" | grep -qvE '^[0-9]+: lo '; }
+
+# If the board has lost the own address that the others know, the service is active and only waits for it.
+runs_keepalived() {
+    [ "$(ip -o -4 address show to "$(shared_setting own)")" ] &&
+        systemctl --quiet is-active fogfun-address && starts_at_boot fogfun-address
 }
 
-runs_keepalived() {
-    [ "$(shared_address)" ] && systemctl --quiet is-active fogfun-address && systemctl --quiet is-enabled fogfun-address
+probe_shared_address() {
+    [ "$(shared_address)" ] || return 0
+    fact shared-settings "$(cat $shared_home/settings)"
+    ! holds_shared_address || fact holds-shared yes
+    ! runs_keepalived || fact runs-keepalived yes
 }
 
 starts_at_boot() { systemctl --quiet is-enabled "$1" 2>/dev/null; }
@@ -46,8 +52,6 @@ survey_network() {
     if starts_at_boot mosquitto && ! systemctl --quiet is-active mosquitto; then
         fact stopped-mosquitto yes
     fi
-
-    [ -z "$shared" ] || fact shared-settings "$(cat $shared_home/settings)"
 }
 
 # neighbour ADDRESS: prints the hardware address of the machine that answers for it, or nothing. The datagram only

@@ -42,8 +42,7 @@ lock() {
 }
 
 probe() {
-    ! holds_shared_address || fact holds-shared yes
-    ! runs_keepalived || fact runs-keepalived yes
+    probe_shared_address
     container=$(container) program=$(service_word 1)
     if [ "$container" ]; then
         fact container "$container"

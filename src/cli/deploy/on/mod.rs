@@ -12,7 +12,7 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::BoardSelection;
-use super::address::{check_successors, find_holder};
+use super::address::describe;
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, ClusterRole};
 use super::board::place::SnapshotPathFacts;
@@ -252,15 +252,12 @@ impl BoardConnections {
         Ok(if exit == Exit::Done && address.is_err() { Exit::Degraded } else { exit })
     }
 
-    /// Returns the row of `status` that names the holder, if `deploy.conf` has a shared address.
+    /// Returns the row of `status` that names the holder, if the board or `deploy.conf` has a shared address.
     fn check_address(&self, board: &BoardFacts) -> Result<Option<String>, String> {
-        let Some(address) = self.shared_address else { return Ok(None) };
-        let others: Vec<BoardFacts> =
-            self.others(board).filter_map(|login| probe(&self.ssh, login).ok()).collect();
-        let all: Vec<&BoardFacts> = std::iter::once(board).chain(&others).collect();
-        let holder = find_holder(address, &all)?;
-        check_successors(address, &all)?;
-        Ok(Some(format!("Address    {address} is on {holder}")))
+        let Some(address) = board.network.shared_address().or(self.shared_address) else { return Ok(None) };
+        let answers = || self.others(board).filter_map(|login| probe(&self.ssh, login).ok()).collect();
+        let others: Option<Vec<BoardFacts>> = self.others(board).next().is_some().then(answers);
+        Ok(Some(format!("Address    {}", describe(address, board, others.as_deref())?)))
     }
 
     /// Runs `fogfun why` on the active board, and on the others if it finds no call there. After an update or

@@ -7,7 +7,7 @@ use fogfun_mqtt::listener::{ListenerConfig, TlsConfig, is_address_check};
 
 use super::*;
 use crate::cli::deploy::address::checks::check_absent_board;
-use crate::cli::deploy::address::{CONTROL, SharedAddress, check_successors};
+use crate::cli::deploy::address::{CONTROL, SharedAddress, describe};
 use crate::cli::deploy::application::values::{DEVICES_PASSWORD, StoredSettings};
 use crate::cli::deploy::rollout::devices;
 
@@ -141,10 +141,42 @@ fn the_address_of_an_absent_board_is_refused_wherever_it_is_known() {
 fn a_board_that_would_not_take_the_address_over_is_named() {
     let mut boards = lan();
     set_up(&mut boards);
-    assert_eq!(check_successors(SHARED, &Vec::from_iter(&boards)), Ok(()));
+    boards[2].network.holds_shared = true;
+    assert_eq!(describe(SHARED, &boards[0], Some(&boards[1..])).unwrap(), "10.0.0.50 is on c");
 
     boards[1].network.runs_keepalived = false;
-    assert!(check_successors(SHARED, &Vec::from_iter(&boards)).unwrap_err().contains("cannot move to b,"));
+    assert!(describe(SHARED, &boards[0], Some(&boards[1..])).unwrap_err().contains("cannot move to b,"));
+}
+
+#[test]
+fn a_board_that_is_asked_alone_reports_its_keepalived_and_not_the_others() {
+    for (facts, is_well, expected) in [
+        ("holds-shared yes;runs-keepalived yes", true, "10.0.0.50 is on a."),
+        ("runs-keepalived yes", true, "is not on a, whose keepalived runs"),
+        ("holds-shared yes", false, "cannot move to a,"),
+        ("", false, "Devices cannot connect unless another board holds it"),
+    ] {
+        let outcome = describe(SHARED, &boards(&[facts])[0], None);
+        assert_eq!(outcome.is_ok(), is_well, "{facts}");
+        let (Ok(text) | Err(text)) = outcome;
+        assert!(text.contains(expected) && text.contains("other boards were not asked"), "{text}");
+    }
+}
+
+#[test]
+fn a_probe_reports_the_address_and_a_keepalived_that_lacks_the_boards_own() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("settings"), "address=10.0.0.50 own=10.0.0.1\n").unwrap();
+    for (present, runs_keepalived) in [("10.0.0.1", true), ("10.0.0.9", false)] {
+        let code = format!(
+            "shared_home='{}'; systemctl() {{ :; }}; docker() {{ :; }}
+            ip() {{ [ $6 != {present} ] || echo '2: eth0 inet'; }}; probe",
+            directory.path().display()
+        );
+        let board = BoardFacts::parse("a", &on_board(BackendChoice::Service, &code));
+        assert_eq!(board.network.shared_address(), Some(SHARED));
+        assert_eq!(board.network.runs_keepalived, runs_keepalived);
+    }
 }
 
 #[test]
