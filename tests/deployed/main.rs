@@ -98,6 +98,26 @@ fn the_board_becomes_the_broker_and_keeps_the_devices_password_through_back() {
 }
 
 #[test]
+fn a_board_leaves_its_own_mosquitto_as_deploy_advises_and_without_a_warning() {
+    on_board(
+        r#"sed -i 's/import App,/import App, on,/' app.py
+        printf '\n    @on("home/{id}/door")\n    def moved(self, event: str):\n        self.total += 1\n' >>app.py
+        mosquitto >/dev/null 2>&1 &
+        until mosquitto_pub -h 127.0.0.1 -t test -n; do sleep 0.1; done
+        deploy 0 attic
+        deploy 1 --listener
+        said 'says that all is well' && said 'systemctl disable --now mosquitto' || exit 1
+
+        kill $! && wait $!
+        deploy 0 --listener
+        said 'localhost:1883 is stopped'
+        ! said warning && ! said 'cannot reach' || exit 1
+        mosquitto_pub -h 127.0.0.1 -u devices -P "$(<devices-password)" -q 1 -t home/a/door -m open
+        counts '2 none'"#,
+    );
+}
+
+#[test]
 fn a_version_whose_calls_fail_is_named_and_can_be_taken_back() {
     on_board(
         r#"echo UNIT=Wh >deploy.env

@@ -204,10 +204,18 @@ impl<'c> PreflightChecks<'c> {
                 || is_new && self.application.ports.contains(port)
                 || gets_broker && *port == 1883
             {
-                let text = format!(
+                let mut text = format!(
                     "has a program listening on port {port}, which the application needs. If that is \
-                     Mosquitto:"
+                     Mosquitto"
                 );
+                if blocks_listener && board.has_application() {
+                    text += &format!(
+                        ", wait until `fogfun status --on {}` says that all is well, so that the node has \
+                         read its queue. Then stop it, and repeat this command",
+                        shell_quoted(&board.login)
+                    );
+                }
+                text.push(':');
                 return self.add(board, &text, DISABLE_MOSQUITTO);
             }
         }

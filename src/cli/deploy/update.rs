@@ -260,7 +260,7 @@ impl<'u> CheckedUpdate<'u> {
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal =
             RolloutGoal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
-        if !goal.left_brokers.is_empty() && active(boards).is_none() && snapshot.is_none() {
+        if !goal.brokers_to_read.is_empty() && active(boards).is_none() && snapshot.is_none() {
             return Err(refusal(&[UNREAD_QUEUE.to_owned()]));
         }
         let steps = plan::steps(settings, &goal, &files, boards);

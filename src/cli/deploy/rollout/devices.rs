@@ -33,6 +33,12 @@ pub(crate) fn announce(
              receives after the switch is not read. Devices must connect to {endpoint}, and subscribe again.",
             goal.left_brokers.join(" and ")
         ));
+        for stopped in goal.left_brokers.iter().filter(|broker| !goal.brokers_to_read.contains(broker)) {
+            texts.push(format!(
+                "The broker {stopped} is stopped. The node has read its queue if `fogfun status` said that \
+                 all is well when you stopped it."
+            ));
+        }
         if before.broker.is_some() {
             texts.push("The devices have no broker until all boards have restarted.".to_owned());
         }

@@ -3,6 +3,9 @@
 //! MQTT does not tell a client the length of its queue. But a broker sends its queue as fast as the node
 //! accepts it. So the queue is empty when the node accepts records, and only a few arrive. Busy devices never
 //! leave such a pause, so it is also enough that the node keeps up for a long time.
+//!
+//! A board's own Mosquitto must stop before `deploy` begins, because the listener needs its port. So the user
+//! waits for that queue, and `deploy` does not.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,6 +13,8 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, Status};
 
 use super::{HaltReason, POLL_INTERVAL, Rollout};
+use crate::cli::deploy::board::facts::BoardFacts;
+use crate::cli::load::is_this_machine;
 
 /// Chosen: ample for a small board to read the 100,000 records of a full Mosquitto.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
@@ -22,8 +27,26 @@ const QUIET_POLLS_MIN: u32 = 3;
 /// Chosen: at 500 records a second, the node has read a full Mosquitto by then.
 const ACCEPTING_POLLS_MIN: u32 = 200;
 
+/// Whether `broker`, a `host:port`, is on one of the boards and was stopped there. A stack's Mosquitto never
+/// counts, because it runs until `deploy` removes it.
+pub(super) fn is_stopped_on_a_board(broker: &str, boards: &[BoardFacts]) -> bool {
+    let statuses = boards.iter().filter_map(|board| board.node.status.as_deref());
+    let is_reached = statuses.flat_map(Status::connectors).any(|it| it.broker == broker && it.is_connected());
+    if is_reached || boards.iter().any(|board| board.deployed.has_mosquitto) {
+        return false;
+    }
+
+    let Some((host, port)) = broker.rsplit_once(':') else { return false };
+    let Ok(port) = port.parse() else { return false };
+    let without_domain = host.split_once('.').map_or(host, |(name, _)| name);
+    let is_host = |board: &BoardFacts| {
+        is_this_machine(broker) || board.is_called(host) || board.is_called(without_domain)
+    };
+    boards.iter().any(|board| is_host(board) && !board.has_foreign_port(port))
+}
+
 pub(super) fn await_read(rollout: &Rollout<'_>) -> Result<(), HaltReason> {
-    let brokers = &rollout.goal.left_brokers;
+    let brokers = &rollout.goal.brokers_to_read;
     let names = brokers.join(" and ");
     let begin = Instant::now();
     let mut watch = QueueWatch::default();

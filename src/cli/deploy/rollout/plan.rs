@@ -11,6 +11,7 @@
 //! A reinstalled board replaces the lost member first, because until then no other board can stop without
 //! losing the majority.
 
+use super::old_broker;
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::address::SharedAddress;
 use crate::cli::deploy::application::Application;
@@ -40,6 +41,9 @@ pub(crate) struct RolloutGoal {
     pub(crate) keeps_broker: bool,
     /// The `host:port` of each broker that the listener replaces in this run.
     pub(crate) left_brokers: Vec<String>,
+    /// Those of `left_brokers` whose queue the node must read first: all but the ones that the user has
+    /// stopped on a board, to free the listener's port.
+    pub(crate) brokers_to_read: Vec<String>,
     pub(crate) shared_address: Option<SharedAddress>,
     pub(crate) user_lists: UserLists,
 }
@@ -107,6 +111,8 @@ impl RolloutGoal {
         if application.has_listener && !had_listener {
             left_brokers.extend(old_brokers.difference(&application.outline.brokers).cloned());
         }
+        let mut brokers_to_read = left_brokers.clone();
+        brokers_to_read.retain(|broker| !old_broker::is_stopped_on_a_board(broker, boards));
         let has_same_broker = broker.is_some_and(|address| old_brokers.contains(&format!("{address}:1883")))
             && !boards.iter().any(|board| board.swarm.lacks_mosquitto);
 
@@ -120,6 +126,7 @@ impl RolloutGoal {
             broker: broker.and_then(|address| boards.iter().position(|board| board.has_address(address))),
             keeps_broker: has_same_broker && active(boards).is_some(),
             left_brokers,
+            brokers_to_read,
             shared_address: SharedAddress::new(settings, application, boards),
             user_lists: application.user_lists.clone(),
         };
@@ -193,8 +200,9 @@ pub(crate) fn steps(
             settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
         steps.extend(plan.step(RolloutAction::Stage, |at, _| !plan.is_new(at)));
         steps.extend(plan.step(RolloutAction::Restore, |at, _| restores && at == 0));
-        steps
-            .extend(plan.step(RolloutAction::ReadOldQueue, |at, _| !goal.left_brokers.is_empty() && at == 0));
+        steps.extend(
+            plan.step(RolloutAction::ReadOldQueue, |at, _| !goal.brokers_to_read.is_empty() && at == 0),
+        );
         steps.extend(switches);
     }
 

@@ -104,6 +104,38 @@ fn the_old_queue_is_read_when_the_node_accepts_records_and_few_arrive() {
 }
 
 #[test]
+fn only_a_broker_that_was_stopped_on_a_board_is_not_waited_for() {
+    for (host, facts_of_b, is_connected, is_awaited) in [
+        ("b", "", false, false),
+        ("10.0.0.2", "other-address 10.0.0.2", false, false),
+        ("cellar.local", "hostname cellar", false, false),
+        ("localhost", "", false, false),
+        ("b", "port 1883;deployed-port 1883", false, false),
+        ("b", "port 1883", false, true),
+        ("b", "mosquitto yes", false, true),
+        ("cellar.example.org", "hostname cellar", true, true),
+        ("nas", "", false, true),
+    ] {
+        let broker = format!("{host}:1883");
+        let mut boards = cluster(["", facts_of_b, ""]);
+        let spec = format!("{{id: home/out, address: 'mqtt://{host}', clientId: home}}");
+        boards[0].deployed.module = Some(format!("kind: fogfun.mqtt.v1/egress\nspec: {spec}"));
+        let status = status_with(ConnectorStatus { broker: broker.clone(), ..connected() });
+        boards[0].node.status = is_connected.then(|| Box::new(status));
+
+        let settings = settings(BackendChoice::Service, &boards);
+        let application = Application { has_listener: true, ..home() };
+        let goal = RolloutGoal::new("new".to_owned(), None, &settings, &application, &boards);
+        assert_eq!(goal.left_brokers, [broker]);
+        let steps = plan::steps(&settings, &goal, &files(), &boards);
+        let waits = steps.iter().any(|step| matches!(step.action, RolloutAction::ReadOldQueue));
+        assert_eq!(waits, is_awaited, "{host} with {facts_of_b}");
+        let notes = devices::announce(&settings, &StoredSettings::default(), &application, &goal, &boards);
+        assert_eq!(notes.concat().contains("is stopped"), !is_awaited, "{host} with {facts_of_b}");
+    }
+}
+
+#[test]
 fn devices_wait_for_the_subscription_at_their_broker() {
     assert!(is_subscribed(&status_with(connected()), "a:1883"));
     assert!(!is_subscribed(&status_with(connected()), "b:1883"));
