@@ -27,7 +27,7 @@ type Answer = Result<Value, Box<dyn std::error::Error>>;
 #[serde(rename_all = "lowercase")]
 enum Request {
     /// Decodes a record as its ingress would. The answer has the resulting message's `typename` and `value`,
-    /// and for MQTT its `id`.
+    /// and for MQTT its `id`. For a method with `message_id`, it also has `messageId`.
     Decode(InputRecord),
     Judge(EgressResult),
 }
@@ -73,8 +73,9 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
     let Some(&subscription) = subscriptions.get(record.entry) else {
         return decode_from_kafka(module, record.entry - subscriptions.len(), &record.topic, &payload);
     };
-    // The test harness does not deduplicate, so its records need no message id.
-    let subscription = Subscription { message_id: None, ..subscription.clone() };
+    // The test harness ignores a `messageId` of module.yaml, so its records need none.
+    let message_id = subscription.message_id.clone().filter(|_| subscription.has_method_scope());
+    let subscription = Subscription { message_id, ..subscription.clone() };
     let publish = ReceivedPublish {
         topic: record.topic.into(),
         payload,
@@ -87,7 +88,17 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
         subscription_ids: Vec::new(),
     };
     let decoded = record_of(&subscription, &publish).map_err(|error| refusal(&publish.topic, &error))?;
-    Ok(message(decoded.id.as_deref(), &decoded.value))
+
+    // Several harnesses share this process, so each of them remembers its own message ids.
+    let mut answer = message(decoded.id.as_deref(), &decoded.value);
+    if let Some(key) = decoded.repeat_key {
+        answer["messageId"] = json!({
+            "scope": String::from_utf8(key.scope)?,
+            "id": String::from_utf8(key.id)?,
+            "remembered": key.remembered,
+        });
+    }
+    Ok(answer)
 }
 
 fn decode_from_kafka(module: &Specification, position: usize, topic: &str, payload: &Bytes) -> Answer {

@@ -33,6 +33,7 @@ pub fn state(item: TokenStream) -> TokenStream {
 /// | attribute of a method | the method runs |
 /// |---|---|
 /// | `#[on("door/{id}")]` | for each record on this MQTT topic |
+/// | `#[on("till/{id}", message_id = "uuid")]` | for each record whose JSON has a new value at that key |
 /// | `#[on_schedule(every = "10 s")]` | for each tick of this schedule |
 /// | `#[on_request]` | for `POST /NAMESPACE/NAME/ID/METHOD` |
 /// | `#[on_window(Self::HOURS)]` | for each of these windows when it closes |

@@ -247,6 +247,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// Whether this entry is that of a method with `message_id`.
+    pub fn has_method_scope(&self) -> bool {
+        self.message_id.as_ref().is_some_and(|source| source.scope == IdScope::Method)
+    }
+
     /// Returns an example payload for `format: number`. It has a fraction only if the value's type is known
     /// to accept one. JSON is not, because a class's `int` has that type.
     pub fn example_number(&self) -> &'static str {

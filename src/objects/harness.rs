@@ -5,6 +5,7 @@
 
 mod effects;
 mod inputs;
+mod repeats;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -32,6 +33,7 @@ use jiff::Timestamp;
 use smol_str::SmolStr;
 
 pub use self::effects::{Effects, Sent};
+use self::repeats::SeenMessageIds;
 use crate::Result;
 use crate::call::Call;
 use crate::encoding::json_value;
@@ -50,6 +52,7 @@ pub struct Harness {
     functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
     states: BTreeMap<Address, MemoryState>,
     messages: VecDeque<Message>,
+    seen: SeenMessageIds,
     /// In the order in which they were set.
     timers: Vec<Timer>,
     /// The questions to services and tasks that the test has yet to answer, the oldest first.
@@ -103,6 +106,7 @@ impl Harness {
             functions: BTreeMap::new(),
             states: BTreeMap::new(),
             messages: VecDeque::new(),
+            seen: SeenMessageIds::default(),
             timers: Vec::new(),
             open: Vec::new(),
             now_ms: FIRST_UNIX_MS,
@@ -119,16 +123,16 @@ impl Harness {
         Ok(self)
     }
 
-    /// Publishes a record.
+    /// Publishes a record. A method with `message_id` does not get a repeat.
     ///
     /// # Errors
     /// If no method takes the topic, the payload does not fit, or a method fails.
     pub fn publish(&mut self, topic: &str, payload: impl AsRef<[u8]>) -> Result<Effects> {
-        let messages = inputs::record(&self.application, None, topic, payload.as_ref())?;
-        if messages.is_empty() {
+        let routed = inputs::record(&self.application, None, topic, payload.as_ref())?;
+        if routed.is_empty() {
             return Err(format!("no method handles the topic `{topic}`").into());
         }
-        self.messages.extend(messages);
+        self.messages.extend(inputs::without_repeats(routed, &mut self.seen));
         self.finish_step()
     }
 
@@ -387,7 +391,8 @@ impl Harness {
                 .map_err(|error| error.to_string())?;
             self.effects.published.push(Sent::new(&record.topic, &record.payload));
             let broker = Some(session.broker_name());
-            self.messages.extend(inputs::record(&self.application, broker, &record.topic, &record.payload)?);
+            let routed = inputs::record(&self.application, broker, &record.topic, &record.payload)?;
+            self.messages.extend(inputs::without_repeats(routed, &mut self.seen));
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
             let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };
             let (_, body) = config.show(&OutgoingValue {

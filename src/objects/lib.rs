@@ -43,6 +43,7 @@ mod encoding;
 mod fields;
 mod harness;
 mod lenient;
+mod message_ids;
 mod object;
 mod outputs;
 mod questions;

@@ -13,6 +13,7 @@ use crate::class::{Class, Input, InputKind};
 use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
+use crate::message_ids::expand_message_id;
 use crate::outputs::DestinationKind;
 use crate::served_class::ServedClass;
 use crate::shape::{Kind, Shape};
@@ -142,13 +143,20 @@ impl ModuleYamlBuilder {
                 ),
             );
         };
-        let (format, value_type) = if id.contains("{/") { ("json", None) } else { decoding(payload) };
+        let has_pointer = id.contains("{/") || keys["messageId"].is_string();
+        let (format, value_type) = if has_pointer { ("json", None) } else { decoding(payload) };
         let mut entry =
             json!({"topic": topic, "id": id, "targets": [class.function_type.as_str()], "method": method});
         if keys["format"].is_null() {
             entry = merged(entry, json!({"format": format, "valueType": value_type}));
         }
-        self.topics.push((merged(entry, keys), place));
+
+        let reads_json = keys["format"] == "json" || payload.is_none() || decoding(payload).0 == "json";
+        let mut entry = merged(entry, keys);
+        match expand_message_id(&mut entry, reads_json) {
+            Ok(()) => self.topics.push((entry, place)),
+            Err(mistake) => self.add_mistake(place, &mistake),
+        }
     }
 
     /// Equal outputs share an egress.

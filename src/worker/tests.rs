@@ -25,6 +25,7 @@ mod linked;
 mod listener;
 mod lookups;
 mod memory;
+mod method_repeats;
 mod migration;
 mod objects;
 mod offload;

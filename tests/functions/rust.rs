@@ -6,6 +6,7 @@ mod edits;
 mod inputs;
 mod nodes;
 mod questions;
+mod repeats;
 mod storage;
 mod tables;
 mod twins;

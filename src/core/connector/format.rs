@@ -191,6 +191,8 @@ pub enum DecodeError {
     NumberRange { text: String, typename: &'static str },
     #[error("there is nothing at the JSON pointer `{pointer}`")]
     PointerMissing { pointer: String },
+    #[error("the record has no message id: there is nothing at the JSON pointer `{pointer}`")]
+    MessageIdMissing { pointer: String },
     #[error("the value at the JSON pointer `{pointer}` is not a string, bool or 64-bit integer")]
     PointerNotId { pointer: String },
     #[error("there is no user property `{name}`")]
@@ -210,6 +212,7 @@ impl DecodeError {
             Self::NotJson { .. } | Self::JsonTooDeep => DeadLetterKind::NotJson,
             Self::NotNumber { .. } | Self::NumberRange { .. } => DeadLetterKind::NotNumber,
             Self::PointerMissing { .. }
+            | Self::MessageIdMissing { .. }
             | Self::PointerNotId { .. }
             | Self::PropertyMissing { .. }
             | Self::CaptureMissing { .. } => DeadLetterKind::Id,

@@ -44,6 +44,9 @@ pub enum IdScope {
     Topic,
     Capture(String),
     Ingress,
+    /// A topic, but separately for each method of each object that gets its records. The wiring of objects
+    /// sets this scope for a method's `message_id`. The ingress narrows the topic's key accordingly.
+    Method,
 }
 
 /// The id by which a repeat of a record is recognised.
@@ -85,11 +88,15 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
     pub fn repeat_key(&mut self, source: &MessageIdSource) -> Result<DeduplicationKey, DecodeError> {
         let scope = match &source.scope {
             IdScope::Ingress => "",
-            IdScope::Topic => self.record.topic(),
+            IdScope::Topic | IdScope::Method => self.record.topic(),
             IdScope::Capture(name) => self.record.capture(name)?,
         };
         let scope = bounded("the scope of the message id", scope, SCOPE_BYTES_MAX)?.into();
-        let id = bounded("the message id", self.find(&source.source)?, MESSAGE_ID_BYTES_MAX)?;
+        let id = self.find(&source.source).map_err(|error| match error {
+            DecodeError::PointerMissing { pointer } => DecodeError::MessageIdMissing { pointer },
+            other => other,
+        })?;
+        let id = bounded("the message id", id, MESSAGE_ID_BYTES_MAX)?;
         Ok(DeduplicationKey { scope, id: id.as_bytes().to_vec(), remembered: source.remembered })
     }
 

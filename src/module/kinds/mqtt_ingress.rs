@@ -218,6 +218,7 @@ fn scope(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector
     match &node.value {
         Value::Text(text) if text == "topic" => Some(IdScope::Topic),
         Value::Text(text) if text == "ingress" => Some(IdScope::Ingress),
+        Value::Text(text) if text == "method" => Some(IdScope::Method),
         other => fields::expected(node.place, "`topic`, `ingress` or `{capture: name}`", other, errors),
     }
 }

@@ -186,9 +186,10 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     let mut record = record_of(subscription, publish)?;
     if let Some(key) = &mut record.repeat_key
         && position > 0
+        && !subscription.has_method_scope()
     {
         // Deduplicate separately for each matching subscription. Otherwise the record would count as a
-        // duplicate of its own copy for an earlier one.
+        // duplicate of its own copy for an earlier one. The scope of a method is separate already.
         let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
         key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
     }

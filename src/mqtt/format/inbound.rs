@@ -9,6 +9,7 @@ use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, METHOD};
 use smol_str::{SmolStr, SmolStrBuilder};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record_json::described;
 use crate::config::{Qos, Subscription};
@@ -28,15 +29,32 @@ pub fn record_of<'a>(
     let matched = MatchedPublish { subscription, publish: corrected.as_ref().unwrap_or(publish) };
     let mut ids = IdReader::new(&matched);
     let id = ids.id(&subscription.id)?;
-    let repeat_key = match &subscription.message_id {
+    let mut repeat_key = match &subscription.message_id {
         // Do not deduplicate QoS 0 by message id. It is never retransmitted, so a recurring id belongs to a
         // new record.
         Some(source) if publish.qos != Qos::AtMostOnce => Some(ids.repeat_key(source)?),
         _ => None,
     };
+    if let Some(key) = &mut repeat_key
+        && subscription.has_method_scope()
+    {
+        key.scope = method_scope(subscription, id.as_deref().unwrap_or_default(), &key.scope);
+    }
     let value = matched.value()?;
     let headers = Some(Arc::new(matched.headers()?));
     Ok(DecodedRecord { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
+}
+
+/// Returns the stored scope of the message ids that a method of the object `id` gets on `topic`.
+///
+/// It depends on neither the topic filter nor the other entries of the ingress. So the message ids outlast
+/// an edit of those, whose restart is a likely cause of repeats. No topic contains `#`, so no topic's own
+/// scope is equal to this one.
+fn method_scope(subscription: &Subscription, id: &str, topic: &[u8]) -> Vec<u8> {
+    let targets = subscription.targets.iter().map(|target| target.as_str());
+    let names = targets.chain(subscription.method.as_deref()).chain([id]);
+    let receiver = names.fold(0, |seed, name| xxh3_64_with_seed(name.as_bytes(), seed));
+    format!("#{:x}", xxh3_64_with_seed(topic, receiver)).into_bytes()
 }
 
 /// Extracts only the target id from a PUBLISH. That may succeed even if the payload cannot be decoded.

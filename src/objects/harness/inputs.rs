@@ -1,6 +1,7 @@
 //! Makes the messages that a node would make of a record, a request or a tick.
 
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::connector::id::DeduplicationKey;
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::message::{METHOD, Message};
 use fogfun_core::{Address, Headers, Tick, TypeName};
@@ -10,6 +11,7 @@ use fogfun_mqtt::format::record_of;
 use fogfun_mqtt::publish::ReceivedPublish;
 use fogfun_schedule::SchedulesConfig;
 
+use super::repeats::SeenMessageIds;
 use crate::Result;
 use crate::call;
 use crate::encoding::json_value;
@@ -17,14 +19,21 @@ use crate::encoding::json_value;
 /// The caller of a test's own messages.
 const TEST: TypeName = TypeName::from_static("test/harness");
 
-/// Returns the messages that an MQTT record on `topic` causes. With `broker`, only the ingresses at that
-/// broker get the record; `Some(None)` means the broker without a name.
+/// The messages of a record for one entry of an ingress.
+pub(super) struct RoutedRecord {
+    messages: Vec<Message>,
+    /// The record's message id, if the entry is that of a method with `message_id`.
+    repeat_key: Option<DeduplicationKey>,
+}
+
+/// Routes an MQTT record on `topic` for each entry that has targets. With `broker`, only the ingresses at
+/// that broker get the record; `Some(None)` means the broker without a name.
 pub(super) fn record(
     application: &Application,
     broker: Option<Option<&str>>,
     topic: &str,
     payload: &[u8],
-) -> Result<Vec<Message>> {
+) -> Result<Vec<RoutedRecord>> {
     let publish = ReceivedPublish {
         topic: topic.into(),
         payload: payload.to_vec().into(),
@@ -39,10 +48,11 @@ pub(super) fn record(
     let sessions =
         application.mqtt().filter(|session| broker.is_none_or(|name| session.broker_name() == name));
     let subscriptions = sessions.flat_map(|session| session.subscriptions());
-    let mut messages = Vec::new();
+    let mut routed = Vec::new();
     for subscription in subscriptions.filter(|subscription| subscription.pattern.matches(topic)) {
         let record =
             record_of(subscription, &publish).map_err(|error| format!("the record on `{topic}`: {error}"))?;
+        let mut messages = Vec::new();
         for target in record.targets {
             let target = Address::new(target.clone(), record.id.as_deref().unwrap_or_default())?;
             messages.push(Message {
@@ -52,8 +62,23 @@ pub(super) fn record(
                 headers: record.headers.clone(),
             });
         }
+        if !messages.is_empty() {
+            let repeat_key = record.repeat_key.filter(|_| subscription.has_method_scope());
+            routed.push(RoutedRecord { messages, repeat_key });
+        }
     }
-    Ok(messages)
+    Ok(routed)
+}
+
+/// Returns the messages for the entries to which a record is new, and remembers its message ids.
+pub(super) fn without_repeats(routed: Vec<RoutedRecord>, seen: &mut SeenMessageIds) -> Vec<Message> {
+    let mut messages = Vec::new();
+    for record in routed {
+        if record.repeat_key.is_none_or(|key| seen.insert(key)) {
+            messages.extend(record.messages);
+        }
+    }
+    messages
 }
 
 pub(super) fn request(application: &Application, path: &str, json: &str) -> Result<Message> {

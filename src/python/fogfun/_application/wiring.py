@@ -125,6 +125,9 @@ def _entries(app: App, kind: Kind, entry: Callable[[Members, Method, Mark], Any]
 def _topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark) -> dict[str, Any]:
     id = mark.keys["id"] or _default_id(members, placeholders(mark.keys["topic"]))
     format = "json" if "{/" in id else method.reader.format
+    if mark.keys.get("messageId"):
+        method.reader.check_fits_message_id()
+        format = "json"
     if format == "number" and method.reader.takes_none:
         # As a number, `null` would not reach the method.
         format = "text"

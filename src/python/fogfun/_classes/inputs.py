@@ -9,6 +9,7 @@ from typing import Any, Callable, Literal, NamedTuple, TypeVar
 
 from .._calls.context import SERVED
 from .declarations import Place, duration_text
+from .message_ids import message_id_keys
 
 F = TypeVar("F", bound=Callable[..., Any])
 Kind = Literal["topic", "kafka", "schedule", "request", "message", "stored", "window"]
@@ -32,16 +33,22 @@ def on(
     qos: Literal[0, 1, 2] | None = None,
     retained: Literal["taken", "ignored"] | None = None,
     broker: str | None = None,
+    message_id: str | None = None,
+    remembered: int | None = None,
 ) -> Callable[[F], F]:
     """Calls the method for each record on an MQTT topic, in which `{id}` chooses the object.
 
     A parameter takes the whole payload. Parameters after `*` take JSON fields, or the topic's captures.
     `id` chooses the object in another way: `"hall"`, `"{floor}-{room}"`, or `"{/device}"` for a JSON field.
     `broker` is the name of a broker in module.yaml.
+
+    `message_id` is a JSON key such as `"uuid"`, or a pointer such as `"/meta/uuid"`, whose value differs in
+    each record. The method then gets no repeat of its object's last `remembered` records, by default 32.
     """
     if not isinstance(topic, str):
         raise Place().error('`on` needs a topic, as in `@on("door/{id}")`')
-    return _marker("topic", topic=topic, id=id, qos=qos, retained=retained, broker=broker)
+    keys = {"topic": topic, "id": id, "qos": qos, "retained": retained, "broker": broker}
+    return _marker("topic", **keys, messageId=message_id_keys(message_id, remembered, id, qos))
 
 
 def on_kafka(topic: str, *, ignore_tombstones: bool | None = None) -> Callable[[F], F]:

@@ -80,6 +80,15 @@ class RecordReader:
             return "raw"
         return payload_format(self._payload.codec)
 
+    def check_fits_message_id(self) -> None:
+        """Raises `TypeError` if the method cannot take the JSON that contains a message id."""
+        if self._payload and self.format != "json":
+            name = self._payload.name
+            raise TypeError(
+                f"with `message_id` the payload is JSON, which `{name}` cannot take. For a JSON field,"
+                f" write `*` before `{name}`. For the whole payload, give it the type `dict`"
+            )
+
     def accepts(self, context: CallContext) -> bool:
         try:
             self.read(context)

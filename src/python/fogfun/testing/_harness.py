@@ -38,6 +38,7 @@ from ._asked import answer_question, take_question
 from ._clock import Address, Clock
 from ._effects import Effects, TickEffects, UnreadFollowUps, extend
 from ._module import Module, in_zone_of
+from ._repeats import SeenMessageIds
 from ._routing import Incoming, Published, published, route
 from ._timetable import Due, Timetable, time_text
 
@@ -74,6 +75,7 @@ class Harness:
         # For the waiting message of each rejected continuation, the error that it raises instead of running.
         self._rejections: Dict[Message, Exception] = {}
         self._clock = Clock()
+        self._seen = SeenMessageIds()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
         # Only these addresses can have a closed window in `_waiting`.
@@ -132,7 +134,10 @@ class Harness:
             raise ValueError("without module.yaml the harness knows no topic: pass `module=`, or use `send`")
         record = Incoming(topic, payload, key, retained, self._is_catching_up, properties)
         total = Effects()
-        for function, id, captures, method, value in route(self._module, record, broker):
+        for function, id, captures, method, value, message_id in route(self._module, record, broker):
+            if message_id and not self._seen.insert(message_id):
+                total.skipped.append(f"{topic}: {function} has had the message id `{message_id.id}` already")
+                continue
             headers = encode_headers([("method", method)] if method else [])
             headers += self._headers(topic, captures, time, retained, properties)
             extend(total, self._call(LazyMessage(function, id, value), None, headers))

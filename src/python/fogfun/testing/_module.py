@@ -21,6 +21,7 @@ from .._serving.batch import bound_functions
 from .._values.typed import Value
 from .._values.zones import Zone, in_zone
 from ._pipe import shared_pipe
+from ._repeats import MessageId
 
 _SHOWN_CHARACTERS_MAX = 300
 
@@ -94,11 +95,18 @@ class Module:
         found = described["schedules"][schedule]
         return [(time_ms, text) for time_ms, text in found["ticks"]], found["ticksUntil"]
 
-    def decode(self, entry: int, record: dict[str, Any], payload: bytes) -> tuple[str | None, Value]:
-        """Returns the id and the value that an entry of `topics` makes of a record. Kafka's has no id."""
+    def decode(
+        self, entry: int, record: dict[str, Any], payload: bytes
+    ) -> tuple[str | None, Value, MessageId | None]:
+        """Returns the id, the value and the message id that an entry of `topics` makes of a record.
+
+        Kafka's record has no id, and only that for a method with `message_id` has a message id.
+        """
         request = {**record, "entry": entry, "payload": base64.b64encode(payload).decode()}
         answer = self._pipe.ask({"decode": request})
-        return answer["id"], Value(answer["typename"], True, base64.b64decode(answer["value"]))
+        value = Value(answer["typename"], True, base64.b64decode(answer["value"]))
+        message_id = MessageId(**answer["messageId"]) if "messageId" in answer else None
+        return answer["id"], value, message_id
 
     def judge(self, sender: tuple[str, str], egress: str, typed: Any, topic: str = "") -> None:
         """Raises `ValueError`, which names `topic`, if the egress would make a dead letter of this value."""

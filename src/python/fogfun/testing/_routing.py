@@ -9,6 +9,7 @@ from typing import Any, Iterator, NamedTuple, Sequence, Tuple
 from .._classes.topics import match_topic
 from .._values.plain import message_json, to_plain
 from ._module import Module
+from ._repeats import MessageId
 
 
 class Published(Tuple[str, Any]):
@@ -33,6 +34,7 @@ class Delivery(NamedTuple):
     captures: dict[str, str]
     method: str | None
     value: Any
+    message_id: MessageId | None
 
 
 def published(
@@ -96,9 +98,10 @@ def route(module: Module, record: Incoming, broker: str | None = None) -> Iterat
             continue
         if not payload and entry["format"] in ("number", "json"):
             continue
-        id, value = module.decode(position, {**envelope, "properties": properties}, payload)
+        id, value, message_id = module.decode(position, {**envelope, "properties": properties}, payload)
         for function in entry["targets"]:
-            yield Delivery(function, _key(record) if id is None else id, captures, entry.get("method"), value)
+            target_id = _key(record) if id is None else id
+            yield Delivery(function, target_id, captures, entry.get("method"), value, message_id)
 
 
 def _key(record: Incoming) -> str:

@@ -1,0 +1,133 @@
+//! A method with `message_id` gets no repeat of a record. Python's `test_repeats.py` has the same cases.
+
+use fogfun::Module;
+use fogfun::objects::prelude::*;
+use serde::Deserialize;
+
+use super::{assert_says, failure, harness};
+
+#[derive(Deserialize)]
+struct Sale {
+    cents: u32,
+}
+
+#[derive(Default, State)]
+struct Till {
+    cents: u32,
+    calls: u32,
+}
+
+#[function("home/till")]
+impl Till {
+    #[on("till/{id}", message_id = "uuid")]
+    fn sold(&mut self, sale: Sale) {
+        self.cents += sale.cents;
+    }
+
+    #[on("till/{id}")]
+    #[on("nested/{id}", message_id = "/meta/n", remembered = 2)]
+    #[on("odd/{id}", message_id = "a/b~c")]
+    #[on("shared", id = "{/till}", message_id = "n")]
+    #[on("yaml/{id}", format = "json", message_id(jsonPointer = "/n"))]
+    fn called(&mut self) {
+        self.calls += 1;
+    }
+}
+
+/// Publishes the payloads, and returns how many calls the till `a` has counted.
+fn calls(topic: &str, payloads: &[&str]) -> Result<u32> {
+    let mut harness = harness::<Till>();
+    for payload in payloads {
+        harness.publish(topic, payload)?;
+    }
+    Ok(harness.object::<Till>("a")?.calls)
+}
+
+#[test]
+fn only_the_method_with_a_message_id_gets_no_repeat() -> Result {
+    let mut harness = harness::<Till>();
+    for uuid in ["x", "y", "x"] {
+        harness.publish("till/a", format!(r#"{{"uuid": "{uuid}", "cents": 5}}"#))?;
+    }
+    let till = harness.object::<Till>("a")?;
+    assert_eq!((till.cents, till.calls), (10, 3));
+    Ok(())
+}
+
+#[test]
+fn the_repeat_of_a_record_beyond_those_remembered_counts_again() -> Result {
+    let [one, two, three] = [1, 2, 3].map(|n| format!(r#"{{"meta": {{"n": {n}}}}}"#));
+    assert_eq!(calls("nested/a", &[&one, &two, &one, &two])?, 2);
+    assert_eq!(calls("nested/a", &[&one, &two, &three, &one])?, 4);
+    Ok(())
+}
+
+#[test]
+fn a_key_may_contain_the_characters_of_a_pointer() -> Result {
+    assert_eq!(calls("odd/a", &[r#"{"a/b~c": 1}"#; 2])?, 1);
+    Ok(())
+}
+
+#[test]
+fn objects_that_share_a_topic_do_not_share_message_ids() -> Result {
+    let of_a = r#"{"till": "a", "n": 1}"#;
+    assert_eq!(calls("shared", &[r#"{"till": "b", "n": 1}"#, of_a, of_a])?, 1);
+    Ok(())
+}
+
+#[test]
+fn the_harness_drops_no_repeat_by_the_form_of_module_yaml() -> Result {
+    assert_eq!(calls("yaml/a", &[r#"{"n": 1}"#; 2])?, 2);
+    Ok(())
+}
+
+#[test]
+fn a_record_without_its_message_id_fails() {
+    let reason = "the record has no message id: there is nothing at the JSON pointer `/uuid`";
+    assert_says(&failure(calls("till/a", &[r#"{"cents": 5}"#])), reason);
+}
+
+#[derive(Default, State)]
+struct Mistaken {
+    calls: u32,
+}
+
+#[function("home/mistaken")]
+impl Mistaken {
+    #[on("bare/{id}", message_id)]
+    #[on("empty/{id}", message_id = "")]
+    #[on("braces/{id}", message_id = "{/uuid}")]
+    #[on("alone/{id}", remembered = 5)]
+    #[on("none/{id}", message_id = "n", remembered = 0)]
+    #[on("many/{id}", message_id = "n", remembered = 1025)]
+    #[on("lossy/{id}", message_id = "n", qos = 0)]
+    #[on("same", message_id = "till", id = "{/till}")]
+    fn called(&mut self) {
+        self.calls += 1;
+    }
+
+    #[on("number/{id}", message_id = "n")]
+    fn counted(&mut self, calls: u32) {
+        self.calls = calls;
+    }
+}
+
+#[test]
+fn a_mistake_with_a_message_id_names_its_line_and_its_remedy() {
+    let printed = Module::from(App::new("home").with::<Mistaken>()).built_in().objects.unwrap();
+    let source = include_str!("repeats.rs");
+    for (topic, words) in [
+        ("bare/", "`message_id` needs a JSON key or pointer"),
+        ("empty/", "`message_id` needs a JSON key or pointer"),
+        ("braces/", "`message_id` is a JSON key or pointer, not a template: remove the braces"),
+        ("alone/", "`remembered` counts message ids: add `message_id"),
+        ("none/", "`remembered` must be a whole number from 1 to 1024, not 0"),
+        ("many/", "`remembered` must be a whole number from 1 to 1024, not 1025"),
+        ("lossy/", "`message_id` has no effect with QoS 0"),
+        ("same", "`till` chooses the object"),
+        ("number/", "with `message_id` the payload is JSON"),
+    ] {
+        let line = 1 + source.lines().position(|line| line.contains(&format!("#[on(\"{topic}"))).unwrap();
+        assert_says(&printed, &format!("repeats.rs:{line}: {words}"));
+    }
+}
