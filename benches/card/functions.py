@@ -9,7 +9,9 @@ functions = StatefulFunctions()
 @functions.bind("home/room", specs=[ValueSpec("count", IntType)])
 def room(context: Context, message: Message) -> None:
     context.storage.count = (context.storage.count or 0) + 1
-    if fogfun.value(message) == "report":
+    reading = fogfun.value(message)
+    text = reading["text"] if isinstance(reading, dict) else reading
+    if text == "report":
         fogfun.send_egress(context, "home/reports", f"reading {context.storage.count}")
 
 

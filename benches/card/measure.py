@@ -10,6 +10,7 @@ import json
 import pathlib
 import sys
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
@@ -25,6 +26,8 @@ class Load(NamedTuple):
     qos: int
     # The texts of the readings, which repeat.
     texts: list[str]
+    # How many message ids the node remembers for each room. With zero, the readings have none.
+    remembered: int = 0
 
 
 ONE_IN_TWENTY = ["21.5"] * 19 + ["report"]
@@ -33,18 +36,22 @@ LOADS = [
     Load("QoS 0, one in twenty has a result", 0, ONE_IN_TWENTY),
     Load("QoS 0, each has a result", 0, ["report"]),
     Load("QoS 1, one in twenty has a result", 1, ONE_IN_TWENTY),
+    Load("QoS 1 with a message id, one in twenty has a result", 1, ONE_IN_TWENTY, remembered=32),
+    Load("the same, with `remembered` at 250", 1, ONE_IN_TWENTY, remembered=250),
     Load("QoS 2, one in twenty has a result", 2, ONE_IN_TWENTY),
 ]
 ROOMS = 10
 # The warm-up spends the bursts that the node's budgets allow.
 WARM_UP_SECONDS = 16
 WARM_UP_RATE_MIN = 5
+# Before the warm-up, readings fill the lists of message ids, which the node writes whole.
+FILL_SECONDS = 25
 MODULE = """
 kind: io.statefun.endpoints.v2/http
 spec: {functions: home/*, program: PROGRAM}
 ---
 kind: fogfun.mqtt.v1/ingress
-spec: {id: home/readings, address: ADDRESS, topics: [{topic: "in/{id}", format: text, targets: [home/room]}]}
+spec: {id: home/readings, address: ADDRESS, topics: [{topic: "in/{id}", DECODING, targets: [home/room]}]}
 ---
 kind: fogfun.mqtt.v1/egress
 spec: {id: home/reports, address: ADDRESS, topic: "out/{caller.id}", format: text, qos: 2}
@@ -56,6 +63,7 @@ class Home:
 
     def __init__(self, port: int, load: Load) -> None:
         self.qos = load.qos
+        self.has_message_ids = load.remembered > 0
         self.texts = itertools.cycle(load.texts)
         self.results_due = 0
         self.results: list[object] = []
@@ -70,7 +78,8 @@ class Home:
         for number in range(round(rate * seconds)):
             text = next(self.texts)
             self.results_due += text == "report"
-            self.client.publish(f"in/{number % ROOMS}", text, self.qos)
+            payload = json.dumps({"uuid": str(uuid.uuid4()), "text": text}) if self.has_message_ids else text
+            self.client.publish(f"in/{number % ROOMS}", payload, self.qos)
             time.sleep(max(0, begin + (number + 1) / rate - time.monotonic()))
 
     def finish(self) -> None:
@@ -78,8 +87,15 @@ class Home:
         self.client.disconnect()
 
 
-def start_node(bed: Bed, port: int, options: argparse.Namespace) -> Node:
+def decoding(load: Load) -> str:
+    if not load.remembered:
+        return "format: text"
+    return f"format: json, messageId: {{jsonPointer: /uuid, remembered: {load.remembered}}}"
+
+
+def start_node(bed: Bed, port: int, load: Load, options: argparse.Namespace) -> Node:
     module = MODULE.replace("PROGRAM", f"{sys.executable} {pathlib.Path(__file__).with_name('functions.py')}")
+    module = module.replace("DECODING", decoding(load))
     if options.listener:
         module += f"---\nkind: fogfun.mqtt.v1/listener\nspec: {{port: {port}}}\n"
     else:
@@ -105,8 +121,9 @@ def count_syncs(node: Node) -> int:
 def measure(options: argparse.Namespace, rate: float, load: Load) -> str:
     with Bed() as bed, Card(bed, "node") as card:
         port = bed.port()
-        node = start_node(bed, port, options)
+        node = start_node(bed, port, load, options)
         home = Home(port, load)
+        home.publish(ROOMS * load.remembered / FILL_SECONDS, FILL_SECONDS)
         home.publish(max(rate, WARM_UP_RATE_MIN), WARM_UP_SECONDS)
         bytes_before = card.written_bytes()
         syncs_before = count_syncs(node)
