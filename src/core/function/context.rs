@@ -739,7 +739,10 @@ pub fn check_size(value: &TypedValue, sizes: &SizeLimits) -> Result<(), Function
 #[doc(hidden)]
 #[cold]
 pub fn too_many_effects(size: TooLarge) -> FunctionError {
-    FunctionError::terminal(format!("the effects of one invocation have at least {size}"))
+    FunctionError::terminal(format!(
+        "the effects of one invocation have at least {size}. Each message and each closed window counts, so split \
+         an upload into smaller parts"
+    ))
 }
 
 fn checked_token(token: &str) -> Result<SmolStr, FunctionError> {

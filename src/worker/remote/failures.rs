@@ -191,7 +191,10 @@ impl RemoteCalls {
             return context.requeue();
         }
         if batch.envelopes == 1 {
-            return self.refuse(context, format!("{reason}. {}", config.body_remedy(sizes)));
+            let remedy = config.body_remedy(sizes);
+            let reason =
+                format!("{reason}. {remedy}. Or split the work, so that one call sends and stores less");
+            return self.refuse(context, reason);
         }
         let size = &mut self.types[batch.function.0].size;
         size.too_long(batch.envelopes);

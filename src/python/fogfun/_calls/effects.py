@@ -15,13 +15,13 @@ from __future__ import annotations
 
 from functools import lru_cache
 from operator import itemgetter
-from typing import Any, Callable, Tuple, Union
+from typing import Any, Callable, Iterable, Tuple, Union
 
 from statefun import EgressMessage, Message
 from statefun.core import parse_typename
 from statefun.request_reply_pb2 import Address, FromFunction
 
-from .._values.typed import CONTENT, TYPENAME, encoded_value, value_head
+from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, encoded_value, value_head
 from .._values.wire import checked, field, text_field, varint
 
 Effect = Union[bytes, Tuple[Callable[[Any], bytes], Any]]
@@ -57,6 +57,8 @@ class Effects:
             else:
                 encode, content = effect
                 parts.append(encode(content))
+        if context.has_closed_window and context.limits:
+            _check_closed_windows(context, parts)
         self._sent += parts
         written = context.written
         for spec in specs:
@@ -83,6 +85,27 @@ class Effects:
         # A timer that its own call has replaced is empty.
         parts += sorted(filter(None, self._sent), key=_FIRST_BYTE)
         return field(_RESULT, b"".join(parts)) if parts else b""
+
+
+def _check_closed_windows(context: Any, sent: list[bytes]) -> None:
+    """Names the windows if they are most of a reply that is too long. The node would know only its size."""
+    size = sum(map(len, sent)) + _content_bytes(context.written.values())
+    limit = context.limits.states_bytes
+    # The node also takes a reply that is as long as its request.
+    if size <= limit or size <= _content_bytes([context.argument, *context.states_before.values()]):
+        return
+
+    windows = [part for part in sent if part.startswith(b"\x12") and WINDOWS_MESSAGE.encode() in part]
+    if sum(map(len, windows)) > size / 2:
+        raise ValueError(
+            f"this call has closed {len(windows)} windows, and only about {len(windows) * limit // size} fit"
+            " into its reply. Split the upload into smaller parts, or raise the board's `memory_bytes` or the"
+            f" endpoint's `payload_max_bytes`: the reply has {size} bytes; the limit is {limit}"
+        )
+
+
+def _content_bytes(values: Iterable[Any]) -> int:
+    return sum(len(value[CONTENT]) for value in values if value)
 
 
 @lru_cache(maxsize=1024)

@@ -347,6 +347,12 @@ class DowntimeTest(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "the reply has .* Split the work"):
             run(Harness(load(CHARGER), start=START), ", ".join(["bill"] * 9000))
 
+    def test_the_error_about_an_upload_says_how_many_windows_it_may_close(self):
+        steps = ", ".join(f"slides {-60 * age}" for age in range(2201, 0, -1))
+        reason = r"closed 2200 windows, and only about 18\d\d fit.* Split the upload"
+        with self.assertRaisesRegex(ValueError, reason):
+            run(Harness(load(CHARGER), start=START), steps)
+
     def test_a_loop_sets_and_cancels_each_timer_once(self):
         for last_step, is_removed in [("", True), ("stay", False)]:
             harness = Harness(load(CHARGER), start=START)
