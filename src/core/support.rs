@@ -52,6 +52,8 @@ pub enum DataFeature {
     WaitingTicks,
     /// Questions to objects whose ticket contains their continuation.
     CarriedContinuations,
+    /// The [short tickets](crate::admin::carried) that objects store and answer with if they reply later.
+    ShortTickets,
     /// A new feature goes before this variant.
     End,
 }

@@ -10,6 +10,7 @@ mod repeats;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use fogfun_core::admin::carried;
 use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TOKEN};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::windows::is_closed_window;
@@ -261,12 +262,23 @@ impl Harness {
     fn deliver_all(&mut self) -> Result {
         let mut outcome = Ok(());
         for _ in 0..MESSAGES_MAX {
-            let Some(message) = self.messages.pop_front() else {
+            let Some(mut message) = self.messages.pop_front() else {
                 return outcome.inspect_err(|_| self.effects = Effects::default());
             };
+            if let Some(answer) = self.restored_answer(&message) {
+                message.argument = answer;
+            }
             outcome = outcome.and(self.deliver(&message));
         }
         Err(format!("more than {MESSAGES_MAX} messages resulted from one step, so they seem to loop").into())
+    }
+
+    /// As on a node, an answer with a short ticket gets its continuation back from its question's timer.
+    fn restored_answer(&self, answer: &Message) -> Option<TypedValue> {
+        let token = carried::timer_token(&answer.argument)?;
+        let is_its = |it: &&Timer| it.token.as_deref() == Some(&token) && it.message.target == answer.target;
+        let timer = self.timers.iter().find(is_its)?;
+        carried::restored_answer(&answer.argument, &timer.message.argument)
     }
 
     fn deliver(&mut self, message: &Message) -> Result {

@@ -21,7 +21,7 @@ use fogfun_core::state::value::encode_envelope;
 use fogfun_core::value::message::Message;
 
 use super::channels::{credit_of, split};
-use super::connectors::{ValueOutcome, follow_rename};
+use super::connectors::{ValueOutcome, complete_answer};
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::MemoryShare;
@@ -99,7 +99,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// has already cut, whose frame must then store it.
     fn receive(&mut self, now: Instant, mut message: Message, is_late: bool) {
         self.epochs.mark_deferrable(now);
-        follow_rename(&mut message, &mut self.timers, &self.storage);
+        complete_answer(&mut message, &mut self.timers, &self.storage);
         let group = message.target.key_group();
         if *message.target.function_type() == REPLY_TYPE {
             return self.deliver(now, group, message);

@@ -78,7 +78,7 @@ use outflow::{EgressCounts, OutflowMonitor};
 use overload::RateOverload;
 use per_connector::PerConnector;
 use questions::QuestionFailures;
-pub(super) use questions::follow_rename;
+pub(super) use questions::complete_answer;
 pub(super) use refused_results::TopicHash;
 pub(super) use stored_keys::StoredConnectors;
 

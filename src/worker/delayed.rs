@@ -124,6 +124,11 @@ impl Timers {
         Ok(Some(timer))
     }
 
+    /// Returns a message that [`recall`](Self::recall) has just found.
+    pub(crate) fn recalled(&self, timer: &TimerKey) -> Option<&DelayedMessage> {
+        self.waiting.get(timer)
+    }
+
     fn find(&self, id: &str, token: &str) -> Option<TimerKey> {
         self.tokens.due_ms(id, token).find_map(|due_ms| {
             let first = TimerKey::first_of(due_ms, id);

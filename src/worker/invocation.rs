@@ -129,7 +129,8 @@ impl<'a> Invocation<'a> {
     ) {
         match remark {
             InvocationNote::Unread { asked, reason } => {
-                journal.next_call().unread = vec![UndecodedAnswer { position: 0, asked, reason }];
+                journal.next_call().unread =
+                    vec![UndecodedAnswer { position: 0, asked, reason, is_own: false }];
             }
             InvocationNote::Unanswered { asked, reason } => {
                 connectors.note_unanswered(self.now, &asked, &reason)

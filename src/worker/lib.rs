@@ -100,7 +100,7 @@ use std::sync::Arc;
 
 use admission::AdmissionControl;
 use channels::{WorkerChannels, split};
-use connectors::{Connectors, follow_rename};
+use connectors::{Connectors, complete_answer};
 use dead_letters::DeadLetters;
 use delayed::Timers;
 use downtime::DowntimeAdjustment;
@@ -607,7 +607,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Sends a message without marking the working epoch dirty, so that its commit can still be deferred. The
     /// cause of the message has marked it already.
     fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
-        follow_rename(&mut message, &mut self.timers, &self.storage);
+        complete_answer(&mut message, &mut self.timers, &self.storage);
         if let Some(index) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a connector.
             let Instance { address, function, group, .. } = self.instances.at(index);

@@ -151,7 +151,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();
         let Some(first) = waiting.peek() else { return };
         let skipped = if positions.len() == 1 { next.skips.get(positions.start) } else { None };
-        let unread = next.unread.iter().find(|unread| positions.contains(&unread.position));
+        let unread = next.unread.iter().find(|it| !it.is_own && positions.contains(&it.position));
         let call = RecordedCall {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),

@@ -46,6 +46,13 @@ class Order(Function, app=app):
         if len(RUNS) == 1:
             raise Reject('too early')
         self.last = f'{answer} in run {len(RUNS)}'
+    @on_request
+    def flood(self, _: str):
+        return self.ask(self.hold_all, timeout=600).then(self.paid)
+    def hold_all(self) -> str:
+        return self.ask_all([self.hold] * 1001, timeout=600).then(self.held)
+    def held(self, answers: List[str | Failed]) -> str:
+        return 'held'
 RUNS = []
 ";
 
@@ -185,6 +192,14 @@ fn an_answer_that_does_not_fit_is_named_everywhere_and_a_secret_nowhere() {
     let why = stage.says(&["why", "home/order", "a", "--full"]);
     assert!(why.contains("not read: the body of the answer") && why.contains("page=2 key=***"), "{why}");
     assert!(!(why + &stage.says(&["timers"]) + &stage.node.log()).contains("topsecret"));
+}
+
+#[test]
+fn status_reports_an_asked_class_that_has_reached_the_limit_on_its_questions() {
+    let Some((stage, _bank)) = with_bank() else { return };
+    assert_eq!(stage.ask("order/a/flood", "-"), "rejected");
+    let status = stage.says(&["status"]);
+    assert!(status.contains("A question to home/order failed: this id would wait for"), "{status}");
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub use workers::IncompleteReasons;
 mod alarm_kind;
 pub mod backups;
 pub mod busy;
+pub mod carried;
 mod catalogue;
 mod certificates;
 mod counter;

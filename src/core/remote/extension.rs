@@ -4,13 +4,13 @@
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
-//!                          · 8 takes_carried_continuations
+//!                          · 8 takes_carried_continuations · 9 takes_short_tickets
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
 //! Skip                     1 position, … · 2 method · 3 reason · 4 is_kept
 //! UnusedAttribute          1 state · 2 attribute
-//! UndecodedAnswer          1 position · 2 asked · 3 reason
+//! UndecodedAnswer          1 position · 2 asked · 3 reason · 4 is_own
 //! ```
 //! A reply with a `BatchStop` is *partial*. Its result has the effects of the first `handled` messages, the
 //! next message has failed, and the rest did not run. A caller that skips the field would take all messages
@@ -89,6 +89,7 @@ impl RequestExtension {
         put_number(STATES_BYTES, limits.states_bytes as u64, &mut fields);
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
         put_bool(TAKES_CARRIED_CONTINUATIONS, features.has(DataFeature::CarriedContinuations), &mut fields);
+        put_bool(TAKES_SHORT_TICKETS, features.has(DataFeature::ShortTickets), &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -222,6 +223,9 @@ pub struct UndecodedAnswer {
     /// The egress or the function type that has answered.
     pub asked: String,
     pub reason: String,
+    /// Whether this is instead the function's own answer, which is a failure because the function has reached
+    /// a limit on its questions.
+    pub is_own: bool,
 }
 
 /// Reads from a reply the answers that a Python class could not use, because of their type or their size.
@@ -233,6 +237,7 @@ pub fn unread_answers(body: &[u8]) -> Vec<UndecodedAnswer> {
             position: position.unwrap_or(0),
             asked: text(encoded, ASKED),
             reason: text(encoded, REASON),
+            is_own: Reader::new(encoded).map_while(Result::ok).any(|field| field.number == IS_OWN),
         }
     };
     repeats(body, UNREAD).map(read).collect()
@@ -267,6 +272,7 @@ const TAKES_WINDOW_STOP: u32 = 6;
 /// Says that the worker removes the key `rejection` from the dead letter of a continuation.
 const REMOVES_REJECTION: u32 = 7;
 const TAKES_CARRIED_CONTINUATIONS: u32 = 8;
+const TAKES_SHORT_TICKETS: u32 = 9;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;
@@ -280,6 +286,7 @@ const METHOD: u32 = 2;
 const ASKED: u32 = 2;
 const REASON: u32 = 3;
 const IS_KEPT: u32 = 4;
+const IS_OWN: u32 = 4;
 // Fields of UnusedAttribute.
 const STATE: u32 = 1;
 const ATTRIBUTE: u32 = 2;

@@ -51,12 +51,13 @@ struct QuestionToObject<'a> {
 }
 
 pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Question) -> Result {
-    let Question { mut parts, is_list, timeout, then, reply } = question;
+    let Question { mut parts, is_list, timeout, then, mut reply } = question;
     if timeout.is_zero() {
         return Err(FunctionError::terminal("the timeout of a question must be above zero"));
     }
 
-    if let Some(reply) = &reply {
+    if let Some(reply) = &mut reply {
+        reply.shorten(context);
         reply.note_deferred(context)?;
     }
 

@@ -1,8 +1,8 @@
 //! Questions that carry their continuation in their ticket, so that each needs only one bit of state.
 //!
 //! In a backlog, the answers wait behind the records of the object that asks, so its open questions would
-//! fill its state. Every answer repeats its question's ticket, so the asked object needs no knowledge of
-//! this. The ticket is `SERIES-NUMBER.CONTINUATION`, the last as JSON in Base64.
+//! fill its state. The ticket is `SERIES-NUMBER.CONTINUATION`, the last as JSON in Base64, and the answer
+//! repeats it. An asked object that replies later stores only [a short form](fogfun_core::admin::carried).
 //!
 //! The series are the arguments of the open question `carried`, which earlier versions keep unchanged.
 //!
@@ -19,8 +19,10 @@ use serde_json::value::to_raw_value;
 use super::open_questions::{OpenQuestions, StoredQuestion};
 use crate::Result;
 
-/// Chosen: a series takes about 190 bytes, so a small board has room for half a million questions.
+/// Chosen: the bits then make up most of a series, which takes about 190 bytes.
 const SERIES_QUESTIONS: usize = 512;
+/// Chosen: with its number, a short ticket is then no longer than the ticket of a stored question.
+const NAME_BYTES_MAX: usize = 18;
 
 #[derive(Serialize, Deserialize)]
 struct QuestionSeries {
@@ -53,6 +55,7 @@ impl QuestionSeries {
 pub(super) fn open(questions: &mut OpenQuestions, mut new_name: String) -> Result<String> {
     let mut all = take(questions)?;
     let mut series = all.pop_if(|last| last.count < SERIES_QUESTIONS).unwrap_or_else(|| {
+        new_name.truncate(NAME_BYTES_MAX);
         while all.iter().any(|series| series.name == new_name) {
             new_name.push('0');
         }

@@ -6,9 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
@@ -115,6 +117,15 @@ impl ReplyTo {
     pub(crate) fn send_to_operator(self, context: &mut Context<'_>, answer: ObjectAnswer) -> Result {
         let answer = ObjectAnswer { ticket: self.ticket.parse()?, ..answer };
         self.send(context, json_value(OBJECT_ANSWER_TYPENAME, &serde_json::to_vec(&answer)?))
+    }
+
+    /// Drops the continuation that the asker's ticket carries, if the node can restore it.
+    pub(super) fn shorten(&mut self, context: &Context<'_>) {
+        if context.has_feature(DataFeature::ShortTickets)
+            && let Some(short) = short_ticket(&self.ticket)
+        {
+            self.ticket = short;
+        }
     }
 
     /// Tells an operator that the method has run, and that a continuation will reply.

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
-use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure, TOKEN_PREFIX};
-use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions};
+use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure};
+use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions, carried};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::remote::extension::UndecodedAnswer;
 use fogfun_core::state::base::BaseRead;
@@ -139,7 +139,8 @@ impl Connectors {
         Ok(())
     }
 
-    /// Reports in the log and in `status` that `asker` could not read a question's answer.
+    /// Reports in the log and in `status` that `asker` could not read a question's answer, or has answered
+    /// with a failure at one of its limits.
     #[cold]
     pub(crate) fn report_unread(
         &mut self,
@@ -148,11 +149,16 @@ impl Connectors {
         unread: &UndecodedAnswer,
         outputs: &mut OutputQueue,
     ) {
-        let UndecodedAnswer { asked, reason, .. } = unread;
-        let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
-        let text = EventText::from_address(asker, &text);
-        outputs.event(AlarmKind::QuestionsFailing, text);
-        self.failures.add(now, asked, QuestionFailure::Unread, reason, false);
+        let UndecodedAnswer { asked, reason, is_own, .. } = unread;
+        let (cause, text) = if *is_own {
+            outputs.count(Counter::QuestionsFailed);
+            (QuestionFailure::Unanswered, format!("could not answer a question: {reason}"))
+        } else {
+            let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
+            (QuestionFailure::Unread, text)
+        };
+        outputs.event(AlarmKind::QuestionsFailing, EventText::from_address(asker, &text));
+        self.failures.add(now, asked, cause, reason, false);
     }
 }
 
@@ -236,32 +242,32 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
-#[cold]
-fn owner_of_timeout(
-    answer: &Message,
-    timers: &mut Timers,
-    storage: &Storage<impl BaseRead>,
-) -> Option<Address> {
-    let ticket = RawAnswer::ticket_of(&answer.argument)?;
-    // Strip the ticket's last part, which is the question's index within `ask_all`. The timer's token
-    // omits it.
-    let (ticket, _) = ticket.rsplit_once('.')?;
-    let token = format!("{TOKEN_PREFIX}{ticket}");
-    timers.recall(storage.base(), answer.target.id(), &token).ok()??.sender()
+/// Completes an answer from the timer of its question, before the answer enters a mailbox. The timer is on
+/// the asker's worker, so any other worker leaves the answer as it is.
+///
+/// - The answer goes to the class that holds the timer. A question keeps the former type of a renamed asker,
+///   because its key depends on that type. The rename has moved the timer to the new type, and the timer is
+///   still found, because tokens belong to the id.
+/// - A [short ticket](carried) gets its continuation back.
+#[inline]
+pub(crate) fn complete_answer(message: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
+    if message.argument.typename == ANSWER_TYPENAME {
+        complete_from_timer(message, timers, storage);
+    }
 }
 
-/// Readdresses the answer to a question if the asking class was renamed meanwhile. The answer goes to the
-/// class that holds the question's timeout timer.
-///
-/// A question keeps the former type of a renamed asker, because the question's key depends on that type.
-/// The rename has moved the timer to the new type. The timer is still found, because tokens belong to the
-/// id.
-#[inline]
-pub(crate) fn follow_rename(message: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
-    if message.argument.typename == ANSWER_TYPENAME
-        && let Some(asker) = owner_of_timeout(message, timers, storage)
+#[cold]
+fn complete_from_timer(answer: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
+    let Some(token) = carried::timer_token(&answer.argument) else { return };
+    let Ok(Some(timer)) = timers.recall(storage.base(), answer.target.id(), &token) else { return };
+
+    if let Some(asker) = timer.sender() {
+        answer.target = asker;
+    }
+    if let Some(delayed) = timers.recalled(&timer)
+        && let Some(restored) = carried::restored_answer(&answer.argument, &delayed.envelope.value)
     {
-        message.target = asker;
+        answer.argument = restored;
     }
 }
 

@@ -8,6 +8,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use fogfun_core::admin::carried::shortened_answer;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::journal::{RecordedCall, RecordedEffect, SentMessage};
 use fogfun_core::state::value::Envelope;
@@ -67,7 +68,10 @@ impl RouteComparison {
     ) -> Option<ReplayedMessage> {
         let ends = RouteEnds::new(sender, target, value);
         let route = self.by_ends.get_mut(&ends)?;
-        let position = route.recorded.iter().position(|recorded| recorded == value)?;
+        // An answer may have left with a short ticket, and arrived with the whole one.
+        let short = shortened_answer(value);
+        let is_it = |recorded| recorded == value || Some(recorded) == short.as_ref();
+        let position = route.recorded.iter().position(is_it)?;
         // The earlier messages on this route arrived during a gap in the journal, or the operator dropped
         // them.
         for _ in 0..position {

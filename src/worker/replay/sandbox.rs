@@ -21,6 +21,7 @@ use super::recorded_state::{self, RecordedTimer, States};
 use super::{ReplayError, ReplayShell};
 use crate::admin::StateSearch;
 use crate::channels::join;
+use crate::connectors::complete_answer;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::epochs::EpochTracker;
 use crate::instances::{InstanceIndex, SchedulingState};
@@ -124,7 +125,9 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     }
 
     pub(super) fn deliver(&mut self, target: &Address, envelope: Envelope) {
-        self.worker.deliver(self.now, target.key_group(), join(target.clone(), envelope));
+        let mut message = join(target.clone(), envelope);
+        complete_answer(&mut message, &mut self.worker.timers, &self.worker.storage);
+        self.worker.deliver(self.now, target.key_group(), message);
     }
 
     /// Makes one attempt at the message that waits for `target`. Returns the resulting journal entries.

@@ -1,5 +1,6 @@
 //! What a worker records, and what a replay of that finds.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, AdminValue};
@@ -12,7 +13,7 @@ use fogfun_core::limits::{SizeLimits, WorkerLimits};
 use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::{Placement, WorkerIndex};
-use fogfun_module::Module;
+use fogfun_module::{Application, Module};
 use fogfun_store::fake::base::SimBase;
 use fogfun_store::fake::disk::SimDisk;
 
@@ -96,11 +97,20 @@ impl ReplayShell for Vec<u8> {
 
 /// Replaces the bench's journal by that of the new code.
 fn replay_since(since_ms: u64, bench: &mut Bench, code: Module) -> Result<ReplayReport, ReplayError> {
+    replay_application(since_ms, bench, linked(code), limits())
+}
+
+pub(super) fn replay_application(
+    since_ms: u64,
+    bench: &mut Bench,
+    application: Arc<Application>,
+    limits: WorkerLimits,
+) -> Result<ReplayReport, ReplayError> {
     let config = WorkerConfig {
         index: WorkerIndex(0),
         placement: Placement::new(1),
-        application: linked(code),
-        limits: limits(),
+        application,
+        limits,
         seed: 0,
         suspects: Vec::new(),
         compute: ComputeMode::Leader,

@@ -1,16 +1,21 @@
 //! An object asks another for each record of a backlog. The C numbers are those of protocols/questions.md.
 
+use std::sync::Arc;
+
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::DataFeatures;
+use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::prelude::*;
 
 use super::bench::{Bench, address, limits, with_effects};
+use super::journal::replay_application;
 use super::linked::{Linked, application, numbers, problems};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// A state has room for fewer than 90 tickets that carry an argument of this size.
+const LARGE_BYTES: usize = 2_200;
 
 #[derive(Default, State)]
 struct Article {}
@@ -38,6 +43,34 @@ impl Article {
     fn relayed(&self, target: Answer<usize>) -> Result<usize> {
         Ok(target?)
     }
+
+    /// Unlike `relay`, this stores each continuation, as a question to a web service does.
+    fn gather(&self, cx: &mut Cx<Self>, number: usize, count: usize) -> Reply<usize> {
+        let questions: Vec<_> = (0..count).map(|_| Article::of("other").target(number)).collect();
+        cx.ask_and_reply(questions, TIMEOUT, cx.me().gathered())
+    }
+
+    #[then]
+    fn gathered(&self, mut targets: Vec<Answer<usize>>) -> Result<usize> {
+        Ok(targets.remove(0)?)
+    }
+}
+
+#[derive(Default, State)]
+struct Catalogue {}
+
+#[function("test/catalogue")]
+impl Catalogue {
+    const TARGETS: Service<usize, usize> = Service::post("test/targets", "https://targets.example");
+
+    fn fetch(&self, cx: &mut Cx<Self>, number: usize) -> Reply<usize> {
+        cx.ask_and_reply(Self::TARGETS.with(number), TIMEOUT, cx.me().fetched())
+    }
+
+    #[then]
+    fn fetched(&self, target: Answer<usize>) -> Result<usize> {
+        Ok(target?)
+    }
 }
 
 #[derive(Default, State)]
@@ -52,9 +85,17 @@ impl Scale {
         let (verb, number) = record.split_once(' ').unwrap();
         let number = number.parse()?;
         let then = cx.me().judge(number);
+        let large = cx.me().judge_large(number, "x".repeat(LARGE_BYTES));
         match verb {
             "ask" => cx.ask(Article::of("tea").target(number), TIMEOUT, then),
             "relay" => cx.ask(Article::of("tea").relay(number), TIMEOUT, then),
+            "gather" => cx.ask(Article::of("tea").gather(number, 1), TIMEOUT, large),
+            "flood" => cx.ask(Article::of("tea").gather(number, 1_001), TIMEOUT, then),
+            "fetch" => cx.ask(Catalogue::of("tea").fetch(number), TIMEOUT, large),
+            "crowd" => {
+                let questions: Vec<_> = (0..number).map(|it| Article::of("other").target(it)).collect();
+                cx.ask(questions, TIMEOUT, cx.me().counted());
+            }
             "refuse" => cx.ask(Article::of("tea").refuse(), TIMEOUT, then),
             "miss" => cx.ask(Call::<usize>::to("test/article", "tea", "missing"), TIMEOUT, then),
             "forward" => cx.send(Scale::of(format!("behind-{}", cx.id())).weighed(format!("ask {number}"))),
@@ -72,6 +113,17 @@ impl Scale {
             Err(_) => format!("{number}:unknown"),
         };
         cx.publish(Self::OUT, result);
+    }
+
+    #[then]
+    fn counted(&self, cx: &mut Cx<Self>, targets: Vec<Answer<usize>>) {
+        cx.publish(Self::OUT, format!("{} targets", targets.iter().flatten().count()));
+    }
+
+    #[then]
+    fn judge_large(&self, cx: &mut Cx<Self>, target: Answer<usize>, number: usize, padding: String) {
+        assert_eq!(padding.len(), LARGE_BYTES);
+        self.judge(cx, target, number);
     }
 }
 
@@ -190,6 +242,80 @@ fn c6_beside_an_older_board_all_continuations_are_stored() {
 
     node.bench.tell_features(0, DataFeatures::ALL);
     assert_eq!(finish(&mut node), numbers(0..110));
+}
+
+/// Returns a node on which the article has stored a question for each record.
+fn node_with_waiting_article(features: DataFeatures, records: usize) -> Linked {
+    let mut bench = bench();
+    bench.limits.attempts_max = 2;
+    bench.limits.backoff_min = TIMEOUT / 2;
+    bench.limits.backoff_max = TIMEOUT / 2;
+    bench.restart(1);
+    bench.tell_features(0, features);
+    bench.send(&address("test/article", "other"), "stall");
+
+    let mut node = node_with_backlog(bench, "gather", records);
+    node.live();
+    assert_eq!(node.heard_on("out/x"), numbers(0..0));
+    node
+}
+
+#[test]
+fn c8_an_object_that_replies_later_does_not_store_the_continuations_of_its_askers() {
+    for workers in [1, 3] {
+        let mut node = node_with_waiting_article(DataFeatures::ALL, 150);
+        node.bench.fold();
+        node.restart(workers);
+        pass_minutes(&mut node, 1);
+        assert_eq!(node.heard_on("out/x"), numbers(0..150));
+    }
+}
+
+#[test]
+fn c8_beside_an_older_board_it_stores_whole_tickets_which_are_answered_after_the_upgrade() {
+    let mut node = node_with_waiting_article(DataFeatures::before(DataFeature::ShortTickets), 40);
+    node.bench.fold();
+    let is_whole = |value: &[u8]| value.escape_ascii().to_string().contains(".eyJ0aGVu");
+    assert!(node.bench.base.values().iter().any(|(_, value)| is_whole(value)));
+
+    node.restart(1);
+    pass_minutes(&mut node, 1);
+    assert_eq!(node.heard_on("out/x"), numbers(0..40));
+}
+
+#[test]
+fn c8_a_replay_restores_short_tickets_too() {
+    // One call crowds the scale's state, because the journal would leave out a long backlog.
+    let mut node = node_with_backlog(bench(), "ask", 0);
+    for record in ["crowd 100", "gather 1", "relay 2"] {
+        node.bench.send(&address("test/scale", "x"), record);
+    }
+    assert_eq!(finish(&mut node).len(), 3);
+
+    let application = Arc::clone(&node.bench.application);
+    let limits = node.bench.limits.clone();
+    let report = replay_application(0, &mut node.bench, application, limits).unwrap();
+    assert_eq!((report.inputs, report.same_results), (3, 3));
+}
+
+#[test]
+fn c8_the_harness_restores_short_tickets_too() -> Result {
+    let mut harness = Harness::new(App::new("test").with::<Catalogue>().with::<Scale>())?;
+    for number in numbers(0..150) {
+        harness.publish("in/x", format!("fetch {number}"))?;
+    }
+    for number in numbers(0..150) {
+        assert_eq!(harness.answer("test/targets", &number)?.published, [("out/x", number.as_str())]);
+    }
+    Ok(())
+}
+
+#[test]
+fn status_reports_an_asked_object_that_has_reached_the_limit_on_its_questions() {
+    let mut node = node_with_backlog(bench(), "flood", 1);
+    assert_eq!(finish(&mut node), ["0:rejected"]);
+    let failed = "questions-failing A question to test/article failed: this id would wait for 1001 answers";
+    assert!(problems(&mut node).concat().contains(failed), "{:?}", problems(&mut node));
 }
 
 #[test]

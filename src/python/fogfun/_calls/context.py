@@ -57,6 +57,15 @@ class Limits(NamedTuple):
     states_bytes: int
 
 
+class LostAnswer(NamedTuple):
+    """An answer that has become a failure, which `status` reports."""
+
+    asked: str
+    reason: str
+    is_own: bool = False
+    """Whether this class could not give the answer. Otherwise it could not read it."""
+
+
 class Extension(NamedTuple):
     """What a node adds to StateFun's request."""
 
@@ -66,6 +75,7 @@ class Extension(NamedTuple):
     takes_window_stop: bool
     removes_rejection: bool
     takes_carried_continuations: bool
+    takes_short_tickets: bool
 
 
 class CallContext(UserFacingContext):
@@ -117,8 +127,7 @@ class CallContext(UserFacingContext):
         self.has_ended = False
         self.has_closed_window = False
         self.unawaited: CodeType | None = None
-        # For each answer that a class could not read: who was asked, and the reason.
-        self.unread: tuple[tuple[str, str], ...] = ()
+        self.unread: tuple[LostAnswer, ...] = ()
         # The `Reject` of a continuation whose message this call has sent, or the `Refuse` for its client.
         self.rejection: Exception | None = None
 
@@ -153,6 +162,11 @@ class CallContext(UserFacingContext):
     def node_takes_carried_continuations(self) -> bool:
         """Whether every board knows the questions that carry their continuation."""
         return self._extension.takes_carried_continuations
+
+    @property
+    def node_takes_short_tickets(self) -> bool:
+        """Whether every board restores the continuation of an answer whose ticket has lost it."""
+        return self._extension.takes_short_tickets
 
     @property
     def state_names(self) -> frozenset[str]:

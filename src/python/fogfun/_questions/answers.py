@@ -12,7 +12,7 @@ Invariants:
 - Only the call that closes a ticket runs or sends its continuation. So that runs exactly once.
 - A continuation that fails leaves its ticket closed. Otherwise the timeout would overtake its answer.
 - An answer for which the state has no room is stored as a failure, so it is no dead letter.
-- A `Reject` that has become an answer is no dead letter.
+- A `Reject` that has become an answer is no dead letter. If a limit has caused it, `status` shows it.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
 from .._calls.clients import CLIENT, send_refusal
+from .._calls.context import LostAnswer
 from .._calls.errors import EarlierReject, Refuse, Reject, Skipped, report
 from .._calls.sending import send
 from .._classes.members import Members
@@ -31,8 +32,8 @@ from .._values.json import read_json
 from .._values.plain import message_json, state_json
 from .._values.sent import Continued, question_of
 from .._values.typed import CONTENT, TYPENAME, LazyMessage, Value
-from .asking import CONTINUATION, QUESTION, TIMED_OUT, TIMEOUT, TOKEN_PREFIX, call_text
-from .carried import close_carried, decode_carried
+from .asking import CONTINUATION, QUESTION, TIMED_OUT, TIMEOUT, TOKEN_PREFIX, call_text, is_at_limit
+from .carried import close_carried, decode_carried, with_short_ticket
 from .continuations import Answer, answer_of, continuation_of, reply_of
 from .failed import Failed
 from .open_questions import OpenQuestions, reason_of, too_large
@@ -126,7 +127,7 @@ class Answers:
         questions.add(ticket, question)
         if questions.excess() > 0:
             failure = question["answers"][number] = too_large(answer)
-            context.unread += ((answer.get("egress", context.caller.typename), reason_of(failure)),)
+            context.unread += (LostAnswer(answer.get("egress", context.caller.typename), reason_of(failure)),)
             questions.take(ticket)
             questions.add(ticket, question)
         return questions.store()
@@ -194,6 +195,8 @@ class Answers:
             undo()
             if isinstance(error, Reject) and reply and not _is_client(reply):
                 _send_answer(context, reply, {"failure": str(error), "rejected": undoes_all})
+                if is_at_limit(error):
+                    context.unread += (LostAnswer(context.address.typename, str(error), is_own=True),)
             elif isinstance(error, Refuse) and reply:
                 send_refusal(context, reply["to"][1], error)
             else:
@@ -223,7 +226,7 @@ def reply_with(
         # The method that has asked keeps its effects, and so does one that returns its failure.
         result = dataclasses.replace(result, rejected=False)
     if isinstance(result, Continued):
-        question_of(result)["reply"] = reply
+        question_of(result)["reply"] = with_short_ticket(reply) if context.node_takes_short_tickets else reply
         if _is_operator(reply):
             send_to_operator(context, reply, {"has_run": True})
     elif _is_client(reply) and isinstance(result, Failed):

@@ -58,6 +58,7 @@ _CROWDED_BYTES = 64 * 1024
 # for an egress that cannot, so it leaves the egress this much time.
 _EGRESS_GRACE_MS = 2000
 _TEXT_CHARACTERS_MAX = 200
+_AT_LIMIT = "raised at a limit"
 
 _IN_ONE_CALL = "The questions of one call count, as do `ask_all` and services"
 _WITHOUT_CARRYING = "Each question counts on Flink, behind a URL, and until all boards have version 0.1.4"
@@ -221,7 +222,7 @@ class Asking:
         awaited = self._awaited + len(question["answers"])
         if awaited > _AWAITED_MAX:
             cause = _IN_ONE_CALL if context.node_takes_carried_continuations else _WITHOUT_CARRYING
-            raise Reject(
+            raise _limit_error(
                 f"this id would wait for {awaited} answers; the limit is {_AWAITED_MAX}. Ask fewer at a time,"
                 f" use more ids, or send two plain messages as in docs/guide/questions.md. {cause}"
             )
@@ -251,11 +252,23 @@ class Asking:
         for ticket, question in self._new.items():
             self._open.add(ticket, question)
         if (excess := self._open.excess()) > 0:
-            raise Reject(
+            raise _limit_error(
                 f"the open questions of this id would exceed the limits on its state by {excess} bytes. Ask"
                 " fewer at a time, pass less to `then`, or spread the work over more ids"
             )
         self._open.store()
+
+
+def _limit_error(reason: str) -> Reject:
+    """Marks a `Reject`, because a subclass would put its own name into the dead letter."""
+    error = Reject(reason)
+    vars(error)[_AT_LIMIT] = True
+    return error
+
+
+def is_at_limit(error: Exception) -> bool:
+    """Whether a limit on the open questions has raised this error, and not the application."""
+    return _AT_LIMIT in vars(error)
 
 
 def parts_of(

@@ -1,10 +1,12 @@
 """Questions that carry their continuation in their ticket, so that each needs only one bit of state.
 
 In a backlog, the answers wait behind the records of the id that asks, so its open questions would fill its
-state. Every answer repeats its question's ticket, so the asked object needs no knowledge of this.
+state. An answer repeats its question's ticket. An asked object that replies later stores only a short ticket,
+or else its own state would fill. The node then restores the continuation from the asker's timer.
 
-    ticket      SERIES-NUMBER.CONTINUATION, the last as JSON in Base64
-    series      its `name`, the `count` of its questions, and in `open` one bit for each, as hexadecimal bytes
+    ticket         SERIES-NUMBER.CONTINUATION, the last as JSON in Base64
+    short ticket   SERIES-NUMBER.0
+    series         its `name`, the `count` of its questions, and in `open` one bit for each, in hexadecimal
 
 The series are the arguments of the open question `carried`, which earlier versions keep unchanged.
 
@@ -26,14 +28,19 @@ CARRIED_BYTES_MAX = 4096
 """The largest continuation in a ticket. The node's limit on a ticket has room for it."""
 
 _ENTRY = "carried"
-# Chosen: a series takes about 190 bytes, so a small board has room for half a million questions.
+# Chosen: the bits then make up most of a series, which takes about 190 bytes.
 _SERIES_QUESTIONS = 512
+# Chosen: with its number, a short ticket is then no longer than the ticket of a stored question.
+_NAME_CHARACTERS_MAX = 18
+# The beginning of each continuation, `{"then`, in Base64.
+_CONTINUATION_START = "eyJ0aGVu"
 
 
 def open_carried(questions: OpenQuestions, new_name: str) -> str:
     """Returns `SERIES-NUMBER` for a new question. If it begins a series, that is named after `new_name`."""
     all_series = _take(questions)
     if not all_series or all_series[-1]["count"] == _SERIES_QUESTIONS:
+        new_name = new_name[:_NAME_CHARACTERS_MAX]
         while any(series["name"] == new_name for series in all_series):
             new_name += "0"
         all_series.append({"name": new_name, "count": 0, "open": _hex(0)})
@@ -68,6 +75,12 @@ def encode_carried(question: dict[str, Any]) -> str:
 def decode_carried(text: str) -> dict[str, Any]:
     question: dict[str, Any] = read_json(base64.b64decode(text))
     return question
+
+
+def with_short_ticket(reply: dict[str, Any]) -> dict[str, Any]:
+    """Returns a `reply` without the continuation that its ticket may carry."""
+    question, dot, suffix = reply.get("ticket", "").rpartition(".")
+    return {**reply, "ticket": f"{question}.0"} if dot and suffix.startswith(_CONTINUATION_START) else reply
 
 
 def _take(questions: OpenQuestions) -> list[dict[str, Any]]:

@@ -18,6 +18,7 @@ from functools import cached_property, lru_cache
 from inspect import Parameter
 from typing import Any, Dict, Union, get_args, get_origin
 
+from .._calls.context import LostAnswer
 from .._calls.errors import Reject
 from .._classes.members import Members
 from .._classes.methods import Method
@@ -94,7 +95,7 @@ class Continuation(Method):
             return convert(codec.load, _plain_body(codec, answer), "answer")
         except (Mismatch, ValueError) as error:
             reason = f"the body of the answer does not fit its type: {error}"
-            context.unread += ((answer["egress"], reason),)
+            context.unread += (LostAnswer(answer["egress"], reason),)
             return _failed(answer, reason)
 
 

@@ -5,7 +5,7 @@
                          4 and 5 the limits on one state and on all states of an id,
                          6 the node takes a stop at a closed window,
                          7 the node removes `rejection` from the dead letter of a continuation,
-                         8 every board knows carried continuations
+                         8 every board knows carried continuations, 9 and short tickets
     invocation           1 caller, 2 argument, 1000 the headers of a record
     FromFunction         100 result, see `_calls.effects`
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection,
@@ -14,7 +14,8 @@
                          1002 in a frame, how much later than the first each further message began
                          1003 skipped messages: 1 position (repeats), 2 method, 3 reason, 4 to be kept
                          1004 an attribute that a stored dataclass has lost: 1 state, 2 attribute
-                         1005 an answer that was not read: 1 position, 2 who was asked, 3 reason
+                         1005 an answer that was not read: 1 position, 2 who was asked, 3 reason,
+                              4 it is this function's own answer, which has failed at a limit
     target, caller       1 namespace, 2 type, 3 id
 
 The fields from 1000 are FogFun's own. It expects canonical requests, as a node writes them.
@@ -35,7 +36,16 @@ from statefun.request_reply_v3 import collect_failure
 from statefun.statefun_builder import StatefulFunction
 
 from .._calls.clients import CLIENT, send_refusal
-from .._calls.context import AddressParts, CallContext, Extension, Limits, MessageParts, States, sdk_address
+from .._calls.context import (
+    AddressParts,
+    CallContext,
+    Extension,
+    Limits,
+    LostAnswer,
+    MessageParts,
+    States,
+    sdk_address,
+)
 from .._calls.effects import Effects
 from .._calls.errors import FAILED_TICK, UNUSED, Refuse, Reject, Skipped, report, show_skipped
 from .._calls.headers import schedule_of
@@ -284,10 +294,12 @@ def _notes(typename: str, skipped: list[tuple[int, Skipped]], handled: int) -> b
     return b"".join(parts)
 
 
-def _unread(position: int, answers: Sequence[tuple[str, str]]) -> bytes:
-    head = b"\x08" + varint(position)
-    notes = (head + _text(b"\x12", asked) + _text(b"\x1a", reason) for asked, reason in answers)
-    return b"".join(field(b"\xea\x3e", note) for note in notes)
+def _unread(position: int, answers: Sequence[LostAnswer]) -> bytes:
+    notes = b""
+    for asked, reason, is_own in answers:
+        note = b"\x08" + varint(position) + _text(b"\x12", asked) + _text(b"\x1a", reason)
+        notes += field(b"\xea\x3e", note + (b"\x20\x01" if is_own else b""))
+    return notes
 
 
 def _text(tag: bytes, text: str) -> bytes:
@@ -336,6 +348,7 @@ def _read_extension(encoded: bytes) -> Extension:
         takes_window_stop=bool(parts.get(6)),
         removes_rejection=bool(parts.get(7)),
         takes_carried_continuations=bool(parts.get(8)),
+        takes_short_tickets=bool(parts.get(9)),
     )
 
 

@@ -1,4 +1,4 @@
-"""The HTTP egresses of a `Harness`, as far as they are asked. A test gives their answers."""
+"""The HTTP egresses of a `Harness`, as far as they are asked, and what a node does with answers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from statefun import Message
 
 from .._codecs.outside import OutsideCodecs
 from .._questions.answers import ANSWER, EGRESS
-from .._questions.asking import TIMED_OUT
+from .._questions.asking import CONTINUATION, TIMED_OUT, TOKEN_PREFIX
+from .._questions.carried import encode_carried
 from .._questions.failed import Failed
 from .._values.plain import message_json
 from .._values.typed import LazyMessage, Value
@@ -50,6 +51,23 @@ def answer_question(clock: Clock, egress: str, id: str | None, answer: Any) -> t
     asked = json.loads(timer.message.raw_value() or b"")
     content = {"ticket": asked["ticket"], **_response(answer, asked["answer_format"])}
     return _answer((timer.message.target_typename, timer.message.target_id), content), timer.sender
+
+
+def with_whole_ticket(clock: Clock, message: Message) -> Message:
+    """Gives an answer with a short ticket its continuation back, from the timer of its question."""
+    if message.value_typename() != ANSWER:
+        return message
+    answer = json.loads(message.raw_value() or b"")
+    ticket, _, suffix = answer["ticket"].rpartition(".")
+    timer = clock.find(message.target_id, TOKEN_PREFIX + ticket)
+    if suffix != "0" or not timer or timer.message.value_typename() != CONTINUATION:
+        return message
+
+    question = json.loads(timer.message.raw_value() or b"")
+    del question["ticket"]
+    question["answers"] = [None]
+    answer["ticket"] = f"{ticket}.{encode_carried(question)}"
+    return _answer((message.target_typename, message.target_id), answer)
 
 
 def _response(answer: Any, format: str | None) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import bisect
 import itertools
 from dataclasses import dataclass, field
-from typing import Any, Dict, Iterator, List, Set, Tuple
+from typing import Any, Dict, Iterator, List, Optional, Set, Tuple
 
 from statefun import Message
 
@@ -64,6 +64,9 @@ class Clock:
             self._by_token.pop((timer.sender[1], timer.token), None)
             self._own_timers.get(timer.sender, set()).discard(timer)
 
+    def find(self, id: str, token: str) -> Optional[Timer]:
+        return self._by_token.get((id, token))
+
     def set_by(self, function: str) -> List[Timer]:
         """Returns the timers of a function type in the order in which they were set."""
         return sorted((it for it in self._timers if it.sender[0] == function), key=lambda it: it.number)
@@ -89,7 +92,7 @@ class Clock:
         cancelled = set()
         for sent in changes:
             token = sent.cancellation_token
-            held = self._by_token.get((sender[1], token))
+            held = self.find(sender[1], token)
             if sent.is_cancellation_request:
                 cancelled.add(token)
             elif held and held.sender != sender and token not in cancelled:
@@ -102,7 +105,7 @@ class Clock:
                 self.remove(timer)
             return
 
-        if held := self._by_token.get((sender[1], token)):
+        if held := self.find(sender[1], token):
             self.remove(held)
         if not sent.is_cancellation_request:
             message = Message(f"{sent.target.namespace}/{sent.target.type}", sent.target.id, sent.argument)

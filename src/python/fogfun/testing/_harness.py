@@ -34,7 +34,7 @@ from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WIND
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
 from . import _rules
-from ._asked import answer_question, take_question
+from ._asked import answer_question, take_question, with_whole_ticket
 from ._clock import Address, Clock
 from ._effects import Effects, TickEffects, UnreadFollowUps, extend
 from ._module import Module, in_zone_of
@@ -525,7 +525,7 @@ class Harness:
         result = self._exchange(address[0], _request(message, caller, headers, specs, states, extension))
         _rules.check_result(result, self._module)
         _rules.check_total(states, result.state_mutations, self._body_bytes_max(address[0]))
-        messages = [_message_of(sent) for sent in result.outgoing_messages]
+        messages = [with_whole_ticket(self._clock, _message_of(sent)) for sent in result.outgoing_messages]
         for target in {message.target_typename for message in messages}:
             if self._module and self._is_here(target, address[0]):
                 self._handler.function(target)
@@ -617,8 +617,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # As a node does, it takes carried continuations.
-    fields += b"\x40\x01"
+    # As a node does, it takes carried continuations and short tickets.
+    fields += b"\x40\x01\x48\x01"
     return wire_field(b"\xc2\x3e", fields)
 
 
