@@ -437,13 +437,13 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
         text: followed_by(summary, &reason),
         advice: match (halts, is_function) {
             (true, _) if has_expired => {
-                "The node is not accepting messages until there are fewer dead letters. Drop each result \
-                 that a newer one has replaced, because a retry would send the outdated value last. Retry \
-                 only what is still wanted."
+                "The node is not accepting messages until there are fewer dead letters. Fix the cause, and \
+                 retry the results that belong to a history, such as readings. Drop outdated set points and \
+                 commands, because a retry would send them last."
             }
             (false, _) if has_expired => {
-                "Drop each result that a newer one has replaced, because a retry would send the outdated \
-                 value last. Fix the cause, and retry only what is still wanted."
+                "Fix the cause, and retry the results that belong to a history, such as readings. Drop \
+                 outdated set points and commands, because a retry would send them last."
             }
             (true, _) => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, then \
@@ -791,12 +791,13 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_for_replaced_results_is_to_drop_them() {
+    fn the_advice_for_expired_results_keeps_a_history_and_drops_set_points() {
         for full in [None, Some(FullGroup::Waits)] {
             let expired = DeadLetterSummary { full, ..group("a/out", "expired", 7, "why", 5_000) };
             let worker = WorkerStatus { dead_letter_piles: vec![expired], ..Default::default() };
             let advice = judged(NodeStatus::default(), vec![worker]).problems[0].advice;
-            assert!(advice.contains("Drop each result that a newer one has replaced"), "{advice}");
+            assert!(advice.contains("retry the results that belong to a history"), "{advice}");
+            assert!(advice.contains("Drop outdated set points"), "{advice}");
         }
     }
 

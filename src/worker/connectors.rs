@@ -75,7 +75,7 @@ use listings::IdListings;
 use order::OrderGroup;
 use orphans::OrphanedConnector;
 use outflow::{EgressCounts, OutflowMonitor};
-use overload::RateOverload;
+use overload::WaitingTopics;
 use per_connector::PerConnector;
 use questions::QuestionFailures;
 pub(super) use questions::complete_answer;
@@ -157,7 +157,7 @@ struct ConnectorSlot {
     records: u64,
     away_since: Option<Instant>,
     outflow: OutflowMonitor,
-    overload: RateOverload,
+    waiting_topics: WaitingTopics,
     outcomes: RecentOutcomes,
 }
 
@@ -563,7 +563,7 @@ impl ConnectorSlot {
             records: 0,
             away_since: None,
             outflow: OutflowMonitor::with_rate(config.rate_interval()),
-            overload: RateOverload::default(),
+            waiting_topics: WaitingTopics::default(),
             outcomes: RecentOutcomes::default(),
         }
     }

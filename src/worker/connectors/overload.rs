@@ -1,112 +1,117 @@
 //! Decides which results yield while a `rate` cannot send all of them within `giveUpAfter`.
 //!
-//! A result is *outdated* if its topic has a newer one. During an overload, outdated results yield. The
-//! exception is a topic that has been skipped for a whole *round*, which is one turn for each waiting topic.
+//! A result is *outdated* if its topic has a newer one, and only an outdated result yields. If some waiting
+//! results cannot leave in time, as many of the first ones must yield, so they compete for the next turn.
+//! The topic that has waited longest gets that turn. Without this memory, topics that send in a fixed order
+//! would lose the same competitions each time.
 //!
 //! | situation | what leaves |
 //! |---|---|
-//! | a burst fits | every result, because there is no overload |
-//! | a burst does not fit | the newest result of each topic, as early as possible |
-//! | the rest of that burst would just fit | only the newest, because a small delay could lose them |
-//! | a topic always gets a newer result before its turn | an outdated one, if all the newest still fit |
-//! | several such topics compete for the spare turns | a result of the topic that has waited longest |
+//! | a burst or a backlog fits | every result |
+//! | a burst does not fit | as many results as fit, and among them the newest of each topic |
+//! | an outage was a little longer than the limit | all but the oldest results |
+//! | the overload lasts | a result at each turn, with the topics taking turns |
 //! | not even one result of each topic fits | the newest results in their order, until the rest expires |
 //!
-//! Nothing here is stored. After a restart, the backlog is judged anew.
+//! A result yields only if it or a later one would otherwise be lost, so yielding never wastes a turn.
+//!
+//! Nothing here is stored. After a restart, a result of the backlog is known only once a page contains it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter;
 
 use embassy_time::{Duration, Instant};
 
 use super::refused_results::TopicHash;
 
-/// An overload begins when a waiting result would expire. It ends when the backlog is empty and a turn is
-/// free.
+/// The topics that have results in one egress's backlog.
 #[derive(Default)]
-pub(super) struct RateOverload {
-    /// The arrival number of the last result that was seen during the overload. `None` without an overload.
-    last_arrival: Option<u64>,
-    /// The first turn that no result has taken yet.
-    free_turn: Option<Instant>,
-    /// When each topic first yielded since its last turn. It holds only the topics of one page.
-    skipped_since: BTreeMap<TopicHash, Instant>,
-    round: Duration,
+pub(super) struct WaitingTopics {
+    topics: BTreeMap<TopicHash, WaitingTopic>,
+    /// The newest result of each topic when the last page was read, in the order of the backlog.
+    newest_results: Vec<WaitingResult>,
+    /// Counts the turns that the backlog's results have taken.
+    turns_taken: u64,
 }
 
-impl RateOverload {
-    /// Begins, continues or ends the overload. `page` is the start of the backlog.
-    pub(super) fn observe(&mut self, now: Instant, page: &[WaitingResult], turns: ComingTurns) {
-        let has_backlog = page.first().zip(self.last_arrival).is_some_and(|(it, last)| it.arrival <= last);
-        let is_busy = self.free_turn.is_some_and(|turn| now <= turn);
-        if !has_backlog && !is_busy {
-            *self = Self::default();
-        }
-        if !self.is_active() && turns.suffice_for(page.iter().filter(|result| now < result.deadline)) {
-            return;
-        }
+struct WaitingTopic {
+    newest: WaitingResult,
+    /// The value of `turns_taken` after the topic's last turn, or when it began to wait.
+    waits_since: u64,
+}
 
-        let topics: BTreeSet<_> = page.iter().filter_map(|result| result.topic).collect();
-        self.skipped_since.retain(|topic, _| topics.contains(topic));
-        self.round = Duration::from_ticks(topics.len() as u64 * turns.spacing.as_ticks());
-        self.last_arrival = page.last().map(|result| result.arrival);
+impl WaitingTopics {
+    /// Notes a result at the end of the backlog, which no page may reach for a long time.
+    pub(super) fn on_stored(&mut self, result: WaitingResult) {
+        let is_known = result.topic.is_some_and(|topic| self.topics.contains_key(&topic));
+        if is_known || self.topics.len() < TOPICS_MAX {
+            self.note(result);
+        }
+    }
+
+    /// Notes the start of the backlog. Call it before `must_yield` judges the results of that page.
+    pub(super) fn on_page_read(&mut self, page: &[WaitingResult]) {
+        let Some(first) = page.first() else { return };
+        for result in page {
+            self.note(*result);
+        }
+        self.topics.retain(|_, topic| topic.newest.arrival >= first.arrival);
+
+        self.newest_results = self.topics.values().map(|topic| topic.newest).collect();
+        self.newest_results.sort_unstable_by_key(|result| result.arrival);
     }
 
     /// Whether the first result of the backlog must become a dead letter. `later` is the rest of its page.
     pub(super) fn must_yield(
         &self,
-        now: Instant,
-        result: &WaitingResult,
+        first: &WaitingResult,
         later: &[WaitingResult],
         turns: ComingTurns,
     ) -> bool {
-        if result.is_newest || !self.is_active() {
+        let Some(topic) = self.topic_of(first) else { return false };
+        if topic.newest.arrival == first.arrival {
             return false;
         }
 
-        let Some(since) = self.first_skip_of(result) else { return true };
-        if now < since + self.round {
+        // On a tie the later result wins, because it is more recent.
+        let excess = turns.count_late(iter::once(first).chain(later));
+        let mut rivals = later.iter().take(excess).filter_map(|result| self.topic_of(result));
+        if rivals.any(|rival| rival.waits_since <= topic.waits_since) {
             return true;
         }
 
-        // Each topic that has waited longer keeps a spare turn, or the first topics would take them all.
-        let mut reserved = BTreeSet::new();
-        let preferred = later.iter().filter(|other| {
-            let has_waited_longer = self.first_skip_of(other).is_some_and(|skip| skip < since);
-            other.is_newest || (has_waited_longer && reserved.insert(other.topic))
-        });
-        !turns.suffice_for(iter::once(result).chain(preferred))
+        // Whatever its topic has waited, an outdated result takes no turn that a newest one needs.
+        let newest = self.newest_results.iter().filter(|result| result.arrival > first.arrival);
+        turns.count_late(iter::once(first).chain(newest)) > 0
     }
 
-    pub(super) fn on_yielded(&mut self, now: Instant, result: &WaitingResult) {
-        if let Some(topic) = result.topic {
-            self.skipped_since.entry(topic).or_insert(now);
+    pub(super) fn on_turn_taken(&mut self, result: &WaitingResult) {
+        self.turns_taken += 1;
+        if let Some(topic) = result.topic.and_then(|topic| self.topics.get_mut(&topic)) {
+            topic.waits_since = self.turns_taken;
         }
     }
 
-    pub(super) fn on_turn_taken(&mut self, result: &WaitingResult, free_turn: Instant) {
-        self.free_turn = Some(free_turn);
-        if let Some(topic) = result.topic {
-            self.skipped_since.remove(&topic);
+    fn note(&mut self, result: WaitingResult) {
+        let Some(hash) = result.topic else { return };
+        let new_topic = WaitingTopic { newest: result, waits_since: self.turns_taken };
+        let topic = self.topics.entry(hash).or_insert(new_topic);
+        if result.arrival >= topic.newest.arrival {
+            topic.newest = result;
         }
     }
 
-    fn is_active(&self) -> bool {
-        self.last_arrival.is_some()
-    }
-
-    fn first_skip_of(&self, result: &WaitingResult) -> Option<Instant> {
-        self.skipped_since.get(&result.topic?).copied()
+    fn topic_of(&self, result: &WaitingResult) -> Option<&WaitingTopic> {
+        self.topics.get(&result.topic?)
     }
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct WaitingResult {
     pub(super) arrival: u64,
     /// `None` if the record publishes no value.
     pub(super) topic: Option<TopicHash>,
     pub(super) deadline: Instant,
-    /// Whether the page has no later result for the same topic.
-    pub(super) is_newest: bool,
 }
 
 /// The times at which an egress expects to send its next results.
@@ -117,15 +122,21 @@ pub(super) struct ComingTurns {
 }
 
 impl ComingTurns {
-    /// Whether each of these results would leave by its deadline.
-    fn suffice_for<'a>(self, results: impl Iterator<Item = &'a WaitingResult>) -> bool {
+    /// Counts the results that would get no turn by their deadline, if these results took turns in order.
+    fn count_late<'a>(self, results: impl Iterator<Item = &'a WaitingResult>) -> usize {
         let mut turn = self.first;
+        let mut late = 0;
         for result in results {
             if turn > result.deadline {
-                return false;
+                late += 1;
+            } else {
+                turn += self.spacing;
             }
-            turn += self.spacing;
         }
-        true
+        late
     }
 }
+
+/// The most topics whose newest result is known beyond the first page. The results of further topics are
+/// compared only within a page. So many topics take about 128 KiB, which is twice as much as a page.
+const TOPICS_MAX: usize = 1_000;

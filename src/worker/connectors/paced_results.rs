@@ -8,15 +8,12 @@
 //! - Only the first result of the backlog is removed, so the results that leave keep their order.
 //! - The newest result of a topic never yields.
 
-use std::collections::BTreeSet;
-
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
 
-use super::backlog::BacklogRecord;
 use super::overload::{ComingTurns, WaitingResult};
 use super::refused_results::TopicHash;
 use super::{ConnectorSlot, Connectors};
@@ -41,15 +38,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     fn take_turns(&mut self, now: Instant, index: ConnectorIndex) -> Result<(), BaseError> {
-        let Some(pace) = self.connectors.pace_of(index) else { return Ok(()) };
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         let mut room = slot.room();
         let mut page = slot.backlog.read_main_queue(&self.storage, &address, self.account.page_bytes())?;
-        let waiting = slot.waiting_results(&page);
-        slot.overload.observe(now, &waiting, pace.coming_turns(now));
+        let waiting =
+            Vec::from_iter(page.iter().map(|it| slot.waiting_result(it.arrival, it.envelope.as_ref())));
+        slot.waiting_topics.on_page_read(&waiting);
 
-        // The results at the end of a page may have newer ones beyond it, so they wait for the next read.
+        // A result is judged by those behind it, so the second half of a page waits for the next read.
         let has_more = (page.len() as u64) < slot.backlog.main_queue_records();
         if has_more {
             page.truncate(page.len().div_ceil(2));
@@ -65,8 +62,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let has_expired = result.deadline <= now;
             let later = &waiting[position + 1..];
             let slot = &mut self.connectors.slots[index];
-            if !has_expired && slot.overload.must_yield(now, result, later, pace.coming_turns(now)) {
-                slot.overload.on_yielded(now, result);
+            if !has_expired && slot.waiting_topics.must_yield(result, later, pace.coming_turns(now)) {
                 slot.backlog.remove(&record);
                 record.delete(now, &address, &mut self.storage, &mut self.epochs);
                 if let Some(envelope) = record.envelope {
@@ -81,8 +77,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
             self.move_to_outbox(now, index, &address, record);
             if !has_expired {
-                let free_turn = pace.next_turn(now) + pace.spacing;
-                self.connectors.slots[index].overload.on_turn_taken(result, free_turn);
+                self.connectors.slots[index].waiting_topics.on_turn_taken(result);
                 room -= 1;
             }
         }
@@ -95,6 +90,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 }
 
 impl Connectors {
+    /// Notes a result that enters the backlog, so that the earlier results of its topic can yield to it.
+    pub(super) fn note_waiting_topic(&mut self, index: ConnectorIndex, arrival: u64, result: &Envelope) {
+        if self.pace_of(index).is_some() {
+            let slot = &mut self.slots[index];
+            let result = slot.waiting_result(arrival, Some(result));
+            slot.waiting_topics.on_stored(result);
+        }
+    }
+
     /// Whether a result must stay in the backlog, because a newer one may still need its turn.
     #[inline]
     pub(super) fn awaits_turn(&self, now: Instant, index: ConnectorIndex, result: &Envelope) -> bool {
@@ -124,28 +128,16 @@ impl Connectors {
 }
 
 impl ConnectorSlot {
-    /// Describes each record of a page, in the same order.
-    fn waiting_results(&self, page: &[BacklogRecord]) -> Vec<WaitingResult> {
-        let mut later_topics = BTreeSet::new();
-        let mut results = Vec::with_capacity(page.len());
-        for record in page.iter().rev() {
-            let mut result = WaitingResult {
-                arrival: record.arrival,
-                topic: None,
-                deadline: Instant::MAX,
-                is_newest: true,
-            };
-            if let (Some(egress), Some(envelope)) = (&self.connector, &record.envelope) {
-                result.topic = egress.published_topic_of(envelope).map(|topic| TopicHash::new(&topic));
-                result.deadline = egress.deadline_of(envelope).unwrap_or(Instant::MAX);
-            }
-            if let Some(topic) = result.topic {
-                result.is_newest = later_topics.insert(topic);
-            }
-            results.push(result);
+    /// Describes a record of the backlog. Its `envelope` is `None` if it is damaged.
+    fn waiting_result(&self, arrival: u64, envelope: Option<&Envelope>) -> WaitingResult {
+        let Some((egress, envelope)) = self.connector.as_ref().zip(envelope) else {
+            return WaitingResult { arrival, topic: None, deadline: Instant::MAX };
+        };
+        WaitingResult {
+            arrival,
+            topic: egress.published_topic_of(envelope).map(|topic| TopicHash::new(&topic)),
+            deadline: egress.deadline_of(envelope).unwrap_or(Instant::MAX),
         }
-        results.reverse();
-        results
     }
 }
 

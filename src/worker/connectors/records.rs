@@ -602,6 +602,7 @@ impl Connectors {
         if let Some(group) = slot.order_group {
             self.order_groups[group].on_backlog_grown();
         }
+        self.note_waiting_topic(index, arrival, envelope);
         self.on_backlog_grown(index);
     }
 }

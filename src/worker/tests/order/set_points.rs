@@ -2,6 +2,8 @@
 
 use super::*;
 
+mod outcomes;
+
 const BLIND: &str = "rate: 1/s, giveUpAfter: 3 s";
 
 /// The egress `valve` has these keys, and a topic for each id.
@@ -38,8 +40,8 @@ fn o15_the_last_set_point_leaves_in_time_with_any_qos() {
             send(&mut plant, 0..10, |_| "valve");
             run_for(&mut plant, 3_000);
 
-            assert_eq!(heard(&plant), [0, 9], "{of_broker}, {workers} workers, QoS {qos}");
-            assert_eq!(plant.dead_letters(), ["expired"; 8]);
+            assert_eq!(heard(&plant), [0, 8, 9], "{of_broker}, {workers} workers, QoS {qos}");
+            assert_eq!(plant.dead_letters(), ["expired"; 7]);
         }
     }
 }
@@ -49,10 +51,10 @@ fn o15_only_a_result_with_a_newer_one_on_its_topic_yields() {
     for (ids, expected) in [
         ("aaaa", vec![0, 1, 2, 3]),
         ("abcdef", vec![0, 1, 2, 3]),
-        ("abaaaaaa", vec![0, 1, 7]),
-        ("abbaaaaa", vec![0, 2, 7]),
-        ("aaaabbbb", vec![0, 3, 7]),
-        ("aaaabb", vec![0, 3, 5]),
+        ("abaaaaaa", vec![0, 1, 6, 7]),
+        ("abbaaaaa", vec![0, 2, 6, 7]),
+        ("aaaabbbb", vec![0, 3, 6, 7]),
+        ("aaaabb", vec![0, 3, 4, 5]),
         ("abcabcabc", vec![0, 6, 7, 8]),
     ] {
         let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 3500 ms", 1);
@@ -65,15 +67,39 @@ fn o15_only_a_result_with_a_newer_one_on_its_topic_yields() {
 }
 
 #[test]
-fn o15_an_overload_skips_to_the_newest_result_and_spares_the_next_burst() {
+fn o15_a_burst_loses_only_its_excess_and_spares_the_next_burst() {
     let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 10 s", 1);
     send(&mut plant, 0..20, |_| "valve");
-    run_for(&mut plant, 2_500);
-    assert_eq!(heard(&plant), [0, 19]);
+    run_for(&mut plant, 10_000);
+    assert_eq!(heard(&plant), [0, 11, 12, 13, 14, 15, 16, 17, 18, 19]);
 
     send(&mut plant, 20..30, |_| "valve");
     run_for(&mut plant, 10_000);
-    assert_eq!(heard(&plant)[2..], Vec::from_iter(20..30));
+    assert_eq!(heard(&plant)[10..], Vec::from_iter(20..30));
+}
+
+#[test]
+fn o15_an_outage_just_above_the_limit_costs_only_the_oldest_results() {
+    let mut plant = start_paced(DEFAULT, "rate: 20/s, giveUpAfter: 1 min", 1);
+    plant.cut();
+    for number in 0..65 {
+        send(&mut plant, number..number + 1, |_| "valve");
+        plant.wait(Duration::from_secs(1));
+    }
+    plant.uncut();
+    plant.restart(1);
+    run_for(&mut plant, 4_000);
+
+    assert_eq!(heard(&plant), Vec::from_iter(6..65));
+}
+
+#[test]
+fn o15_a_result_yields_to_a_newer_one_beyond_its_page() {
+    let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 3500 ms", 1);
+    send_from(&mut plant, &format!("a{}", format!("b{}", "a".repeat(79)).repeat(4)));
+    run_for(&mut plant, 4_000);
+
+    assert_eq!(heard(&plant), [0, 241, 319, 320]);
 }
 
 #[test]
@@ -111,6 +137,17 @@ fn o15_the_last_set_point_of_several_pages_leaves() {
         let heard = heard(&plant);
         assert!(heard.is_sorted() && heard.ends_with(&[299]), "{keys}: {heard:?}");
     }
+}
+
+#[test]
+fn o15_a_backlog_from_before_a_restart_yields_to_each_topics_newest_result() {
+    let mut plant = start_paced(DEFAULT, "rate: 1/s, giveUpAfter: 10 s", 1);
+    send_from(&mut plant, &["a", "b", "c"].map(|id| id.repeat(100)).concat());
+    plant.restart(1);
+    run_for(&mut plant, 11_000);
+
+    let heard = heard(&plant);
+    assert!([99, 199, 299].iter().all(|newest| heard.contains(newest)), "{heard:?}");
 }
 
 #[test]

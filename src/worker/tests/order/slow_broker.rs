@@ -81,8 +81,8 @@ fn o13_a_rate_sends_only_the_results_whose_turn_comes_in_time() {
         send(&mut plant, 0..8, |_| "valve");
         plant.wait(MINUTE);
 
-        assert_eq!(heard(&plant), [0, 7]);
-        assert_eq!(plant.dead_letters(), ["expired"; 6]);
+        assert_eq!(heard(&plant), [0, 6, 7]);
+        assert_eq!(plant.dead_letters(), ["expired"; 5]);
     }
 }
 
