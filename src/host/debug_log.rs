@@ -112,7 +112,10 @@ pub(crate) fn on_socket_request(name: &TypeName, request: &SocketRequest) {
         SocketRequest::Connect { .. } | SocketRequest::Open { .. } => log::debug!("session: {name} connects"),
         SocketRequest::Close { .. } => log::debug!("session: {name} closes its connection"),
         SocketRequest::Reached { is_reached: true } => log::debug!("session: {name} is established"),
-        SocketRequest::Reached { .. } | SocketRequest::Transmit { .. } | SocketRequest::Read { .. } => {}
+        SocketRequest::Reached { .. }
+        | SocketRequest::Subscribed
+        | SocketRequest::Transmit { .. }
+        | SocketRequest::Read { .. } => {}
     }
 }
 

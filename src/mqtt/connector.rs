@@ -178,6 +178,8 @@ struct MqttConnector {
     is_read: bool,
     /// Since when the session reaches its broker, as last reported to the I/O layer.
     reached_since: Option<Instant>,
+    /// Whether the I/O layer has been told that the session has subscribed.
+    has_subscribed: bool,
     is_stopped: bool,
 }
 
@@ -217,6 +219,7 @@ impl MqttConnector {
             current: CurrentSessions::new(module, identity),
             is_read: true,
             reached_since: None,
+            has_subscribed: false,
             is_stopped: false,
         }
     }
@@ -355,6 +358,10 @@ impl Connector for MqttConnector {
         if self.reached_since.is_some() != is_reached {
             self.reached_since = is_reached.then_some(now);
             worker.peer().request(SocketRequest::Reached { is_reached });
+        }
+        if !self.has_subscribed && self.session.has_subscribed() {
+            self.has_subscribed = true;
+            worker.peer().request(SocketRequest::Subscribed);
         }
 
         if is_reached {

@@ -5,5 +5,6 @@ mod former_sessions;
 mod home_assistant;
 mod makers;
 mod metrics;
+mod ready_line;
 mod rig;
 mod session_mosquitto;

@@ -113,6 +113,9 @@ pub enum SocketRequest {
     Reached {
         is_reached: bool,
     },
+    /// Reports, once after each start, that the broker has confirmed or refused all of the session's
+    /// subscriptions. The log's `ready` line waits for it.
+    Subscribed,
 }
 
 /// The other end of a connection.

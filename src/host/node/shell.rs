@@ -67,7 +67,7 @@ use crate::event::{Inboxes, ShellEvent};
 use crate::node::wall_clock::WallClockReader;
 use crate::operator::alarms::Alarms;
 use crate::operator::metrics::MetricsPort;
-use crate::operator::ready::{self, FirstConnectOutcome};
+use crate::operator::ready::{StartProgress, StartStep};
 use crate::operator::{admin, metrics, reports};
 use crate::programs::ProgramRunner;
 
@@ -159,8 +159,7 @@ pub struct Shell {
     usage: Option<UnusedStateTask>,
     refresh: Option<FieldRefreshTask>,
     alarms: Alarms,
-    /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
-    attempts: Option<Vec<FirstConnectOutcome>>,
+    start: StartProgress,
     started: std::time::Instant,
     /// When to check again whether the wall clock is synchronised, and pass its time to the coordinator.
     clock_proof_due: Instant,
@@ -233,7 +232,7 @@ impl Shell {
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
 
-        let attempts = Some(vec![FirstConnectOutcome::UnderWay; application.at_brokers.len()]);
+        let start = StartProgress::new(application);
         let has_session = application.connectors().iter().map(|config| config.has_session()).collect();
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
@@ -259,7 +258,7 @@ impl Shell {
             usage: None,
             refresh: None,
             alarms: if is_takeover { Alarms::after_takeover() } else { Alarms::default() },
-            attempts,
+            start,
             started: std::time::Instant::now(),
             clock_proof_due,
             wall_clock,
@@ -460,7 +459,7 @@ impl Shell {
         if self.alarms.poll_timeout().is_some_and(|at| at <= now) {
             self.alarms.handle_timeout(now).iter().for_each(|alarm| self.log_alarm(alarm));
         }
-        self.attempts.iter_mut().flatten().for_each(|attempt| attempt.handle_timeout(now));
+        self.start.handle_timeout(now);
         if self.clock_proof_due <= now {
             self.prove_clock(now);
         }
@@ -599,9 +598,7 @@ impl Shell {
             ConnectorInput::Received { connection, bytes } => Some((*connection, bytes.len())),
             _ => None,
         };
-        if let Some(attempt) = self.attempts.as_mut().and_then(|attempts| attempts.get_mut(connector.0)) {
-            attempt.on_input(now, &input);
-        }
+        self.start.on_input(now, connector, &input);
         if let ConnectorInput::Disconnected { connection, cause } = &input {
             log::debug!(
                 "session: {} has no connection: {cause}",
@@ -719,18 +716,14 @@ impl Shell {
                 if is_reached && let Some(refresh) = &self.refresh {
                     refresh.handle_input(RefreshInput::Connected(connector));
                 }
-                // Record the outcome of the first connection attempt, for the `ready` line. A session in a
-                // damaged key group never connects, but reports an outcome too.
-                if let Some(attempt) = self.attempts.as_mut().and_then(|all| all.get_mut(connector.0)) {
-                    *attempt =
-                        if is_reached { FirstConnectOutcome::Reached } else { FirstConnectOutcome::Failed };
-                }
+                self.start.on_reached(connector, is_reached);
                 if let Some(member) = &self.config.member
                     && let Some(session) = self.config.application.brokered_position(connector)
                 {
                     member.commands.input(MemberInput::Session { session, is_reached });
                 }
             }
+            SocketRequest::Subscribed => self.start.on_subscribed(connector),
             // An offline command has no network.
             SocketRequest::Connect { .. } | SocketRequest::Open { .. } => {}
         }
@@ -814,15 +807,19 @@ impl Shell {
     }
 
     fn report_ready(&mut self) {
-        let is_over =
-            |attempts: &mut Vec<FirstConnectOutcome>| attempts.iter().all(FirstConnectOutcome::is_over);
-        if self.config.data.is_some()
-            && let Some(attempts) = self.attempts.take_if(is_over)
-        {
-            failpoint::arm();
-            log::info!("{}", ready::words(&self.config.application, &attempts));
-            self.config.supervisor.status("serving");
-            self.config.supervisor.ready();
+        if self.config.data.is_none() || self.start.is_over() {
+            return;
+        }
+
+        while let Some(step) = self.start.poll_step(self.clock.now()) {
+            match step {
+                StartStep::Serve => {
+                    failpoint::arm();
+                    self.config.supervisor.status("serving");
+                    self.config.supervisor.ready();
+                }
+                StartStep::LogReady(line) => log::info!("{line}"),
+            }
         }
     }
 }

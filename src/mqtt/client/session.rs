@@ -465,6 +465,11 @@ impl Session {
         matches!(self.state, ConnectionState::Ready { .. })
     }
 
+    /// Returns whether the broker has confirmed or refused each needed subscription on this connection.
+    pub fn has_subscribed(&self) -> bool {
+        self.is_ready() && !self.subscriptions.are_pending()
+    }
+
     /// Returns whether the broker may still have records that it queued before the node's start. It is false
     /// while another client uses this client id, because that client gets them.
     pub fn awaits_queue(&self) -> bool {

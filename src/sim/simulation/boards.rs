@@ -518,6 +518,14 @@ impl Simulation {
                 self.note_reached(board, connector, is_reached);
                 continue;
             }
+            // Only the log's `ready` line needs this output.
+            if let RoutedInput::ShellRequest(
+                _,
+                ShellRequest::Socket { request: SocketRequest::Subscribed, .. },
+            ) = delivery
+            {
+                continue;
+            }
             if self.draws_crash(board, self.plan.crash_one_in) {
                 self.crash(board);
                 break;

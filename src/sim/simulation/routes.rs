@@ -163,8 +163,11 @@ impl Simulation {
             ShellRequest::Socket { connector, request: SocketRequest::Read { is_wanted } } => {
                 self.read(board, connector, is_wanted)
             }
-            ShellRequest::Socket { request: SocketRequest::Reached { .. }, .. } => {
-                unreachable!("it was noted when it came out of the machines")
+            ShellRequest::Socket {
+                request: SocketRequest::Reached { .. } | SocketRequest::Subscribed,
+                ..
+            } => {
+                unreachable!("it was handled when it came out of the machines")
             }
             ShellRequest::DriverMessage { message, .. }
                 if message.get::<FunctionsMovedNotice>().is_some() => {}

@@ -239,7 +239,7 @@ impl Linked {
             }
             SocketRequest::Read { is_wanted: true } => _ = self.paused.remove(&connector),
             SocketRequest::Read { is_wanted: false } => _ = self.paused.insert(connector),
-            SocketRequest::Open { .. } | SocketRequest::Reached { .. } => {}
+            SocketRequest::Open { .. } | SocketRequest::Reached { .. } | SocketRequest::Subscribed => {}
         }
     }
 

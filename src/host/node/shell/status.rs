@@ -143,7 +143,7 @@ impl Shell {
 
     fn host_status(&self, cluster: Option<ClusterStatus>) -> HostStatus {
         let mut status = HostStatus {
-            serving: self.attempts.is_none() && self.stop_deadline.is_none(),
+            serving: self.start.is_serving() && self.stop_deadline.is_none(),
             cluster,
             control: Some(self.engine.coordinator.status()),
             runtime_ms: self.clock.now().as_millis(),

@@ -13,7 +13,6 @@ use fogfun_process::clock;
 use super::Shell;
 use crate::connections::reactor::Reactor;
 use crate::connections::timeout::{ReusedTimer, between};
-use crate::operator::ready::FirstConnectOutcome;
 
 /// How long socket input may stay unread after an append to the log has begun. Chosen: longer than a sync on
 /// an SSD. A sync on an SD card takes much longer, and the thread invokes functions meanwhile.
@@ -73,8 +72,7 @@ impl Shell {
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =
             [self.engine.poll_timeout(), self.alarms.poll_timeout(), proof, reading, self.stop_deadline];
-        let attempts = self.attempts.iter().flatten().map(FirstConnectOutcome::poll_timeout);
-        timeouts.into_iter().chain(attempts).flatten().min()
+        timeouts.into_iter().chain([self.start.poll_timeout()]).flatten().min()
     }
 }
 
