@@ -318,8 +318,8 @@ explain! {
         KafkaTransaction =>
             "Another producer's open transaction has blocked a partition for a minute.";
         HttpRetry, HttpFailing =>
-            "Requests of an HTTP egress fail, so results wait. You can [make a dead letter of a stuck \
-             result](http.md#a-stuck-sender).";
+            "Requests of an HTTP egress fail, or [the function of an output](../guide/database.md) fails or \
+             hangs, so results wait. You can [make a dead letter of a stuck result](http.md#a-stuck-sender).";
         QuestionsFailing =>
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \

@@ -157,11 +157,11 @@ pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
 
 fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
     if ask::count(data, &AdminRequest::DeadLetterAdd { egress: egress.to_owned() })? == 0 {
-        let text = format!("not found: no result of `{egress}` is failing at an HTTP server");
+        let text = format!("not found: no result of `{egress}` is known to cause a failure");
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
-    print("A request that awaits an answer is not listed: its sender gets the failure as the answer.");
+    print("A question is not listed: its sender gets the failure as the answer.");
     Ok(Exit::Done)
 }
 

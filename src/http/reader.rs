@@ -29,6 +29,9 @@ impl ConnectorProtocol for HttpProtocol {
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         match kind {
             INGRESS => ports::read_ingress(spec, errors).map(DeclaredSettings::erase),
+            EGRESS if spec.find("function").is_some() => {
+                egress::function::read(spec, errors).map(DeclaredSettings::erase)
+            }
             EGRESS => egress::read(spec, errors).map(DeclaredSettings::erase),
             PLAYGROUND_INGRESS => ports::read_playground_ingress(spec, errors).map(DeclaredSettings::erase),
             _ => ports::read_playground_egress(spec, errors).map(DeclaredSettings::erase),

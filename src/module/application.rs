@@ -27,6 +27,8 @@ mod dry_run;
 #[cfg(feature = "flink")]
 mod flink;
 mod flink_compatibility;
+#[cfg(feature = "http")]
+mod function_outputs;
 mod handlers;
 mod objects;
 mod wiring;
@@ -191,6 +193,8 @@ impl Application {
         application.check_ingresses(&mut errors);
         application.check_targets(&mut errors);
         application.check_renames(&mut errors);
+        #[cfg(feature = "http")]
+        application.check_function_outputs(&mut errors);
         application.check_handlers(&module.handlers, &mut errors);
         application.specification.warnings.extend(errors.take_warnings());
         application.index_egresses();

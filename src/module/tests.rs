@@ -15,6 +15,7 @@ mod app;
 mod devices;
 mod endpoints;
 mod entities;
+mod function_outputs;
 mod http_egress;
 mod http_requests;
 mod ignored_keys;

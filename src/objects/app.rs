@@ -8,11 +8,13 @@ use fogfun_core::{TypeName, TypedValue};
 use fogfun_module::{Module, RustObjectsDescription};
 
 use crate::class::Work;
+use crate::deliveries::ReceiverBinder;
 use crate::describe::declarations;
 use crate::dispatch::{MethodDispatcher, RunFn, run};
 use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::object::Object;
+use crate::outputs::DestinationKind;
 use crate::questions::TaskCall;
 use crate::served_class::ServedClass;
 use crate::shape::ShapeTracer;
@@ -100,6 +102,15 @@ impl From<App> for Module {
         let mut module = Self::new().with_objects(app.describe());
         let egresses = app.objects.iter().flat_map(|(served, _)| served.class.egresses.clone());
         let egresses = Arc::new(Egresses(egresses.collect()));
+        let mut binder = ReceiverBinder::default();
+        for egress in &egresses.0 {
+            if let (DestinationKind::Function(name), Some(receiver)) =
+                (egress.destination.to, &egress.receiver)
+            {
+                module = binder.bind(module, name, egress.place, receiver.clone());
+            }
+        }
+
         for (mut served, run) in app.objects {
             for (name, work) in std::mem::take(&mut served.class.tasks) {
                 module = module.operation(name, move |request: &TypedValue| run_task(&work, request));

@@ -10,6 +10,7 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::Result;
+use crate::deliveries::{Receiver, TypedReceiver};
 use crate::egress::{Egress, ValueKind, placeholders_in};
 use crate::encoding::json_value;
 use crate::outputs::{Destination, DestinationKind, Output, Service, Task};
@@ -130,6 +131,10 @@ impl<T: DeserializeOwned> Argument for T {
 pub trait EgressConstant {
     const HAS_ANSWERS: bool;
     fn describe(&self) -> (Destination, ValueKind);
+
+    fn receiver(&self) -> Option<Receiver> {
+        None
+    }
 }
 
 impl<T: 'static> EgressConstant for Output<T> {
@@ -137,6 +142,10 @@ impl<T: 'static> EgressConstant for Output<T> {
 
     fn describe(&self) -> (Destination, ValueKind) {
         (self.destination, ValueKind::from_type::<T>())
+    }
+
+    fn receiver(&self) -> Option<Receiver> {
+        self.receiver.as_ref().map(TypedReceiver::erase)
     }
 }
 
@@ -219,6 +228,7 @@ impl Class {
             keys,
             entities,
             levels,
+            receiver: constant.receiver(),
         });
     }
 

@@ -4,12 +4,14 @@ use std::any::TypeId;
 
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::value::HttpRequest;
+use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{FunctionError, TypeName, TypedValue};
 use fogfun_mqtt::record::MqttRecord;
 use serde_json::Value;
 
 use crate::Result;
-use crate::encoding::{pack, pack_bytes};
+use crate::deliveries::Receiver;
+use crate::encoding::{json_value, pack, pack_bytes};
 use crate::outputs::{Destination, DestinationKind, Placeholders};
 
 /// The most characters of a topic that go into a generated egress id. The other half of the id is for the
@@ -36,6 +38,8 @@ pub(crate) struct Egress {
     pub(crate) entities: Vec<Value>,
     /// The placeholders of its topic, apart from `{id}`.
     pub(crate) levels: Vec<&'static str>,
+    /// The function of an `Output::to`.
+    pub(crate) receiver: Option<Receiver>,
 }
 
 /// The kind of value that an output sends, from which its egress's format follows. An output's type need not
@@ -83,7 +87,13 @@ impl Egress {
     /// session at the broker, so it must not depend on a name in the code.
     pub(crate) fn id_of(namespace: &str, to: DestinationKind, keys: &Value) -> Result<TypeName> {
         let topic = match (to, keys["id"].as_str(), keys["broker"].as_str()) {
-            (_, Some(id), _) | (DestinationKind::Url { name: id, .. } | DestinationKind::Egress(id), ..) => {
+            (_, Some(id), _)
+            | (
+                DestinationKind::Url { name: id, .. }
+                | DestinationKind::Egress(id)
+                | DestinationKind::Function(id),
+                ..,
+            ) => {
                 return Ok(TypeName::parse(id)?);
             }
             (DestinationKind::Topic(topic), None, Some(broker)) => format!("{broker}/{topic}"),
@@ -103,7 +113,7 @@ impl Egress {
     pub(crate) fn topic(&self) -> Option<&'static str> {
         match self.destination.to {
             DestinationKind::Topic(topic) => Some(topic),
-            DestinationKind::Url { .. } | DestinationKind::Egress(_) => None,
+            DestinationKind::Url { .. } | DestinationKind::Egress(_) | DestinationKind::Function(_) => None,
         }
     }
 
@@ -116,6 +126,15 @@ impl Egress {
 
     /// Converts a JSON value of the object `id` to the message for this egress, with its placeholders filled.
     pub(crate) fn value(&self, id: &str, json: &[u8], placeholders: &Placeholders) -> Result<TypedValue> {
+        if self.receiver.is_some() {
+            if let Some((name, _)) = placeholders.first() {
+                let text =
+                    format!("`{}` is an output to a function, which has no placeholder `{name}`", self.name);
+                return Err(FunctionError::terminal(text));
+            }
+            return Ok(json_value(JSON_TYPENAME, json));
+        }
+
         let is_bytes = self.takes == ValueKind::Bytes && json != b"null";
         let value = if is_bytes { pack_bytes(json)? } else { pack(json) };
         if placeholders.is_empty() && self.levels.is_empty() {

@@ -9,6 +9,7 @@
 //! | run objects | [`App`] |
 //! | send messages, set timers, ask and publish | [`Cx`] |
 //! | reach a topic, a web service or blocking work | [`Output`], [`Service`], [`Task`] |
+//! | write to a database | [`Output::to`], [`Delivery`] |
 //! | test by topics | [`Harness`] |
 //!
 //! Objects store what classes in Python store, so either language can continue the other's data. They are a
@@ -33,6 +34,7 @@ mod call;
 mod class;
 mod cx;
 mod declarations;
+mod deliveries;
 mod describe;
 mod dispatch;
 #[doc(hidden)]
@@ -59,6 +61,7 @@ mod wiring;
 pub use app::App;
 pub use call::{Call, Reply, Then};
 pub use cx::Cx;
+pub use deliveries::Delivery;
 pub use fields::State;
 use fogfun_core::FunctionError;
 pub use fogfun_macros::{State, function};

@@ -8,18 +8,21 @@ use std::panic::Location;
 
 use fogfun_core::TypeName;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::Result;
+use crate::deliveries::{Delivery, TypedReceiver};
 
-/// An MQTT topic or a URL that takes values of the type `T`, for [`Cx::publish`](crate::Cx::publish).
+/// An MQTT topic, a URL or a function that takes values of the type `T`, for
+/// [`Cx::publish`](crate::Cx::publish).
 ///
 /// An `Output` must be a constant in the `impl` of a `#[function]`. A text, a number and a bool are sent as
 /// plain text, a `Vec<u8>` as its bytes, `None` as an empty payload, and all else as JSON.
 pub struct Output<T> {
     pub(crate) destination: Destination,
-    takes: PhantomData<fn(T)>,
+    pub(crate) receiver: Option<TypedReceiver<T>>,
 }
 
 /// An [`Output`] with the values of its placeholders.
@@ -82,6 +85,8 @@ pub(crate) enum DestinationKind {
     },
     /// An egress of `module.yaml`.
     Egress(&'static str),
+    /// A function of the application, with the name under which its values wait.
+    Function(&'static str),
 }
 
 impl<T> Output<T> {
@@ -89,21 +94,21 @@ impl<T> Output<T> {
     #[must_use]
     #[track_caller]
     pub const fn new(topic: &'static str) -> Self {
-        Self { destination: Destination::new(DestinationKind::Topic(topic)), takes: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Topic(topic)), receiver: None }
     }
 
     /// Posts to a URL. Values that wait to be posted are stored under `name`, such as `"home/webhook"`.
     #[must_use]
     #[track_caller]
     pub const fn post(name: &'static str, url: &'static str) -> Self {
-        Self { destination: Destination::url(name, "POST", url), takes: PhantomData }
+        Self { destination: Destination::url(name, "POST", url), receiver: None }
     }
 
     /// Sends to an egress that `module.yaml` declares, such as one for Kafka.
     #[must_use]
     #[track_caller]
     pub const fn egress(id: &'static str) -> Self {
-        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), takes: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), receiver: None }
     }
 
     /// Makes the broker retain the last value of the topic.
@@ -116,6 +121,22 @@ impl<T> Output<T> {
     /// Fills a placeholder of the topic, the URL or a header, such as `{sensor}`.
     pub fn fill(self, name: &'static str, value: impl Serialize) -> FilledOutput<T> {
         FilledOutput::from(self).fill(name, value)
+    }
+}
+
+impl<T: DeserializeOwned> Output<T> {
+    /// Passes the committed values to a function, such as one that writes to a database. Values that wait
+    /// are stored under `name`, such as `"shop/books"`.
+    ///
+    /// The function gets the values in order, at most `#[egress(batch = …)]` at a time. It may block, and its
+    /// calls never overlap. It gets a value again after an error, and may get it again after a crash, always
+    /// under the same key. A [terminal](fogfun_core::FunctionError::terminal) error makes a dead letter of
+    /// the value that causes it.
+    #[must_use]
+    #[track_caller]
+    pub const fn to(name: &'static str, function: fn(Vec<Delivery<T>>) -> Result) -> Self {
+        let destination = Destination::new(DestinationKind::Function(checked(name)));
+        Self { destination, receiver: Some(TypedReceiver::new(function)) }
     }
 }
 

@@ -164,6 +164,9 @@ impl ModuleYamlBuilder {
         let (kind, spec) = match egress.destination.to {
             DestinationKind::Egress(_) => return,
             DestinationKind::Topic(topic) => ("fogfun.mqtt.v1/egress", mqtt_spec(egress, topic)),
+            DestinationKind::Function(name) => {
+                ("fogfun.http.v1/egress", json!({"id": egress.id.as_str(), "function": name}))
+            }
             DestinationKind::Url { method, url, .. } => {
                 ("fogfun.http.v1/egress", http_spec(egress, method, url))
             }
@@ -178,6 +181,14 @@ impl ModuleYamlBuilder {
         let spec = with_caller(merged(spec, module_keys(&egress.keys)));
         match self.egresses.iter().find(|(_, other, _)| other["id"] == spec["id"]) {
             None => self.egresses.push((kind, spec, egress.place)),
+            Some((.., place)) if egress.receiver.is_some() => {
+                let text = format!(
+                    "the output at {place} has the name {} too: publish to that constant, or choose another \
+                     name",
+                    egress.id
+                );
+                self.add_mistake(egress.place, &text);
+            }
             Some((_, other, _)) if *other == spec => {}
             Some((.., place)) => {
                 let text = format!(

@@ -252,7 +252,13 @@ fn session_problem(status: &Status, name: &str) -> Option<String> {
         }
         None => set_aside(status, name).or_else(|| {
             let connector = status.connectors().find(|connector| connector.name == name)?;
-            let words = if connector.is_on_demand { "requests fail" } else { "a topic has a problem" };
+            let words = if connector.calls_function {
+                "calls fail"
+            } else if connector.is_on_demand {
+                "requests fail"
+            } else {
+                "a topic has a problem"
+            };
             (!connector.problems.is_empty()).then(|| words.to_owned())
         }),
     }

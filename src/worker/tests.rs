@@ -14,6 +14,7 @@ mod draw;
 mod epochs;
 mod expiry;
 mod failures;
+mod function_egress;
 mod give_up;
 mod http;
 mod http_egress;

@@ -217,6 +217,16 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
              question waits until its timeout."
         }
         _ if age_ms < GRACE_MS => return None,
+        AlarmKind::HttpFailing if connector.calls_function && connector.has_expiry => {
+            "Fix the cause. The node retries each result until it expires and becomes a dead letter. If \
+             the function will never accept this result, `fogfun dlq add` with the name above makes it a \
+             dead letter now. If the function hangs, restart the node, and set timeouts in the function."
+        }
+        AlarmKind::HttpFailing if connector.calls_function => {
+            "Fix the cause. The node retries, and nothing is lost. If the function will never accept this \
+             result, `fogfun dlq add` with the name above makes it a dead letter, and the later ones go \
+             on. If the function hangs, restart the node, and set timeouts in the function."
+        }
         AlarmKind::HttpHeld if connector.has_expiry => {
             "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
              The node retries each result until it expires and becomes a dead letter."

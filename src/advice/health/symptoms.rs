@@ -37,8 +37,8 @@ pub(super) fn check_symptoms(
     let refused = status.refusals().filter(|it| it.is_mostly_refused() && !causes.explain_refusals(&it.name));
 
     let mut problems = check_small_windows(status, &mut late);
-    problems.extend(late.iter().map(describe_late));
-    problems.extend(refused.map(describe_refused));
+    problems.extend(late.iter().map(|queue| describe_late(queue, status)));
+    problems.extend(refused.map(|refusals| describe_refused(refusals, status)));
     problems
 }
 
@@ -73,7 +73,7 @@ fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Prob
              `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with MQTT 5, \
              the default."
         };
-        let symptom = describe_late(queue).text;
+        let symptom = describe_late(queue, status).text;
         let text =
             format!("{symptom}; the session {session} may have only {} in flight", count(window, "result"));
         problems.push(Problem::new(AlarmKind::ResultsLate, text, advice));
@@ -85,7 +85,7 @@ fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Prob
 /// the disk's sync time limits its rate.
 pub const AMPLE_WINDOW: u16 = 100;
 
-fn describe_late(queue: &QueueStatus) -> Problem {
+fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
     let (kind, advice) = match queue.kind {
         QueueKind::Mailboxes | QueueKind::Timers => (
             AlarmKind::FunctionBehind,
@@ -101,6 +101,11 @@ fn describe_late(queue: &QueueStatus) -> Problem {
             AlarmKind::FunctionBehind,
             "They wait for running operations to finish. Give each operation or task a timeout, or start \
              fewer.",
+        ),
+        QueueKind::Results if calls_function(status, &queue.name) => (
+            AlarmKind::ResultsLate,
+            "Send less, make the output's function faster, or raise its `batch`. If the output has a \
+             `rate`, raise it.",
         ),
         QueueKind::Results | QueueKind::Questions => (
             AlarmKind::ResultsLate,
@@ -126,7 +131,10 @@ fn describe_late(queue: &QueueStatus) -> Problem {
     Problem { command, ..Problem::new(kind, text, advice) }
 }
 
-fn describe_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Problem {
+fn describe_refused(
+    RefusalStatus { name, all, refused, reason }: &RefusalStatus,
+    status: &Status,
+) -> Problem {
     let place = if name == LISTENER_NAME { "the listener" } else { name };
     let text =
         format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));
@@ -134,12 +142,19 @@ fn describe_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus
     let advice = if name == LISTENER_NAME {
         "Correct the client, or allow its topic in the access list. This notice clears when most recent \
          messages are accepted."
+    } else if calls_function(status, name) {
+        "Correct the sender, or the output's function. This notice clears when most recent messages are \
+         accepted, or 15 minutes after the last refusal."
     } else {
         "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary \
          answer to a question, list it under the egress's `refused`. This notice clears when most recent \
          messages are accepted, or 15 minutes after the last refusal."
     };
     Problem::new(AlarmKind::MostlyRefused, text, advice)
+}
+
+fn calls_function(status: &Status, egress: &str) -> bool {
+    status.connectors().any(|connector| connector.name == egress && connector.calls_function)
 }
 
 /// Checks whether an already reported problem explains why work is late or refused.

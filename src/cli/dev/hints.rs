@@ -1,6 +1,5 @@
 //! What `dev` says about Kafka and about HTTP egresses, whose records it neither sends nor shows.
 
-use fogfun_core::value::TypeName;
 use fogfun_module::Specification;
 
 use super::mode::DevMode;
@@ -39,15 +38,23 @@ impl KafkaHints {
     }
 }
 
-/// The egresses that send HTTP requests.
+/// The warnings about egresses that send HTTP requests or call a function, also under `dev`.
 #[cfg(feature = "http")]
-pub(super) fn http_egresses(module: &Specification) -> Vec<TypeName> {
-    let all = module.connectors_of_kind::<fogfun_http::egress::EgressConfig>();
-    all.iter().map(|(_, egress)| egress.name.clone()).collect()
+pub(super) fn real_effects(module: &Specification) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (_, egress) in module.connectors_of_kind::<fogfun_http::egress::EgressConfig>() {
+        warnings
+            .push(format!("`{}` sends real HTTP requests. Give --dry-run to only print them.", egress.name));
+    }
+    for (_, egress) in module.connectors_of_kind::<fogfun_http::egress::FunctionEgressConfig>() {
+        warnings
+            .push(format!("`{}` calls its function. Give --dry-run to only print the values.", egress.name));
+    }
+    warnings
 }
 
 #[cfg(not(feature = "http"))]
-pub(super) fn http_egresses(_: &Specification) -> Vec<TypeName> {
+pub(super) fn real_effects(_: &Specification) -> Vec<String> {
     Vec::new()
 }
 

@@ -177,8 +177,8 @@ impl DevSession<'_> {
             ));
         }
         if self.mode == DevMode::Undecided {
-            for egress in hints::http_egresses(&specification) {
-                print(&format!("`{egress}` sends real HTTP requests. Give --dry-run to only print them."));
+            for warning in hints::real_effects(&specification) {
+                print(&warning);
             }
         }
         self.records.connect(&specification, self.mode)?;

@@ -371,6 +371,9 @@ pub struct ConnectorStatus {
     /// `problems`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
+    /// Whether the egress passes its results to a function of the application.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub calls_function: bool,
     /// Whether the egress has `giveUpAfter`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_expiry: bool,

@@ -15,6 +15,9 @@ use crate::value::{Value, ValueError};
 
 /// The type name of plain JSON.
 pub const JSON_TYPENAME: &str = "fogfun.types/json";
+/// The type name of the JSON array of results that the node passes to the function of an output.
+#[doc(hidden)]
+pub const DELIVERIES_TYPENAME: &str = "fogfun.types/deliveries";
 /// The type name of plain JSON that has arrived over HTTP.
 const HTTP_TYPENAME: &str = "application/json";
 

@@ -3,7 +3,7 @@
 //! | the module has | the dry run has |
 //! |---|---|
 //! | an MQTT ingress | a stand-in, which gets records from a clean session and from the keyboard |
-//! | an MQTT or Kafka egress | a stand-in, which prints its records |
+//! | an MQTT or Kafka egress, an output to a function | a stand-in, which prints its records |
 //! | a Kafka ingress | a consumer without a group, which begins at the end of its topics |
 //! | an HTTP ingress | a free port on the loopback interface, since the service may use the module's port |
 //! | an HTTP egress | the egress, whose server prints each request instead of performing it |

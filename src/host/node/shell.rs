@@ -226,6 +226,7 @@ impl Shell {
             boot: config.boot,
             executor: &executor,
             inbox,
+            programs: &programs,
             http_ports,
         };
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));

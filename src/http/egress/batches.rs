@@ -1,7 +1,8 @@
 //! Sizes the batches of InfluxDB points. A failed request may halve the next batch, and a success doubles it.
 
-use super::lanes::{NumberedRecord, RecordDisposition};
+use super::lanes::RecordDisposition;
 use super::outcome::{FailureCause, RequestOutcome};
+use super::record::NumberedRecord;
 
 pub(super) struct AdaptiveBatcher {
     points_max: usize,

@@ -28,16 +28,16 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use super::batches::AdaptiveBatcher;
 use super::config::{BodyFormat, EgressConfig};
 use super::expiry::OutboxExpiry;
-use super::lanes::{
-    EgressFacts, NumberedRecord, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn, SenderLanes,
-};
+use super::lanes::{EgressFacts, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn, SenderLanes};
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome, RequestReport};
 use super::pace::RequestPacer;
 use super::point_times::TimestampAllocator;
 use super::questions::{OpenQuestions, RecordOutcome};
-use super::record::{QueuedRecord, SenderKey};
+use super::record::{NumberedRecord, QueuedRecord, SenderKey};
+use super::recovery::RecoveredOutbox;
 use super::request::{AbortRequest, OutgoingRequest};
 use super::search::BadPointSearch;
+use super::shutdown::ShutdownDeadlines;
 use super::silence::ServerSilence;
 use super::stamp::RecordSendMetadata;
 use super::tally::UnfinishedTotals;
@@ -74,48 +74,20 @@ pub(super) struct Egress {
     stranded: Option<ConnectorProblem>,
 }
 
-/// The time limits of a shutdown. The node starts no request whose response would probably come too late,
-/// because it would have to repeat that request after the restart.
-#[derive(Clone, Copy)]
-struct ShutdownDeadlines {
-    last_start: Instant,
-    deadline: Instant,
-}
-
 impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, start: ConnectorStart<'_>) -> Self {
         let lanes = SenderLanes::new(RequestPacer::new(ticks(config.spacing), config.answers), config.places);
         let expiry = OutboxExpiry::new(now, config.give_up_after.map(ticks));
 
-        let mut tally = UnfinishedTotals::default();
-        let mut next = 0;
-        let mut times = None;
-        let mut of_other_kind = 0;
-        let mut recovered = Vec::new();
-        for (key, value) in start.stored {
-            match Key::decode(&key) {
-                Some(Key::Outbox { incarnation: HTTP_OUTBOX, number, .. }) => {
-                    // An unreadable record stays in storage, so reserve its number before trying to decode
-                    // it.
-                    next = number + 1;
-                    let Some(record) = QueuedRecord::decode(&value) else {
-                        of_other_kind += 1;
-                        continue;
-                    };
-                    tally.add(&record);
-                    recovered.push((number, Box::new(record)));
-                }
-                Some(Key::Outbox { .. }) => of_other_kind += 1,
-                Some(key) if key == times_key(&config) => times = Some(value),
-                _ => {}
-            }
-        }
+        let RecoveredOutbox { records, next, of_other_kind } = RecoveredOutbox::new(&start.stored, |_| true);
+        let times = start.stored.iter().find(|(key, _)| Key::decode(key) == Some(times_key(&config)));
+        let times = TimestampAllocator::new(now, times.map(|(_, value)| value.as_slice()));
 
         let mut egress = Self {
             facts: EgressFacts { varies_by_record: config.varies_by_record(), recovered: next },
             config,
             outbox: DurableQueue::new(Direction::Out, next),
-            tally,
+            tally: UnfinishedTotals::default(),
             undelivered: 0,
             is_full: false,
             lanes,
@@ -126,14 +98,15 @@ impl Egress {
             silence: ServerSilence::new(now, 0),
             is_paused: false,
             salt: start.seed,
-            times: TimestampAllocator::new(now, times.as_deref()),
+            times,
             now,
             answers: Vec::new(),
             stop: None,
             stranded: ConnectorProblem::from_other_kind(of_other_kind, now.as_millis()),
         };
 
-        for (number, record) in recovered {
+        for (number, record) in records {
+            egress.tally.add(&record);
             egress.queue(now, number, record);
         }
         egress
@@ -408,8 +381,7 @@ impl Connector for Egress {
                 self.expiry.handle_clock(clock);
             }
             ConnectorInput::Stop { deadline } => {
-                let last_start = now + deadline.saturating_duration_since(now) / 4;
-                self.stop.get_or_insert(ShutdownDeadlines { last_start, deadline });
+                self.stop.get_or_insert(ShutdownDeadlines::new(now, deadline));
             }
             _ => {}
         }

@@ -29,7 +29,7 @@ use fogfun_core::connector::queue::shrink;
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
 use super::pace::RequestPacer;
 use super::places::{InFlightLimit, InFlightPermit, PermitRenewer};
-use super::record::{QueuedRecord, SenderKey};
+use super::record::{NumberedRecord, QueuedRecord, SenderKey};
 
 #[derive(Debug)]
 pub(super) struct SenderLanes {
@@ -62,9 +62,6 @@ pub(super) struct SenderLanes {
     /// and a time.
     suspected: BTreeMap<u64, u64>,
 }
-
-/// A committed record, with its sequence number in the outbox.
-pub(super) type NumberedRecord = (u64, Box<QueuedRecord>);
 
 #[derive(Debug, Default)]
 struct SenderLane {
@@ -566,7 +563,7 @@ impl SenderLanes {
 }
 
 /// The delay before a sender retries a failed request.
-const RETRY_BACKOFF: Backoff = Backoff::millis(250, 30_000);
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::millis(250, 30_000);
 /// How many times a 409 is retried, on the assumption that an earlier attempt is still running. The retries
 /// last about a minute.
 const CONFLICTS_MAX: u32 = 8;

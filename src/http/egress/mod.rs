@@ -8,6 +8,7 @@
 //! | part | decides |
 //! |---|---|
 //! | `connector` | what is stored, and when a record is finished |
+//! | `recovery`, `shutdown` | what a start reads, and when a stopping node starts its last request |
 //! | `tally` | how much memory each sender takes, by which the worker holds one back |
 //! | `lanes`, `places`, `pace` | which sender has its turn, and how long failures make it wait |
 //! | `batches`, `influx`, `point_times` | the lines of `format: influx`, their times, and their requests |
@@ -18,6 +19,7 @@
 //! | `silence` | whether a server that answers no question hangs, or holds long polls |
 //! | `request`, `template`, `form` | the URL, the headers and the body of a request, and its redirects |
 //! | `outcome`, `meaning`, `mask` | what an answer means, and which of its words may be shown |
+//! | `function` | what a function of the application gets, if the egress has one in place of a URL |
 //!
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
@@ -33,6 +35,7 @@ mod batches;
 mod config;
 mod connector;
 mod form;
+mod function;
 mod influx;
 mod lanes;
 mod mask;
@@ -43,9 +46,11 @@ mod places;
 mod point_times;
 mod questions;
 mod record;
+mod recovery;
 mod reply;
 mod request;
 mod search;
+mod shutdown;
 mod silence;
 mod stamp;
 mod tally;
@@ -66,6 +71,7 @@ use fogfun_core::value::credentials::{Secret, TlsFiles};
 use serde_json::json;
 
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
+pub use self::function::{DeliveryCall, DeliveryOutcome, FunctionEgressConfig};
 pub use self::mask::{SecretMask, secrets_in};
 pub use self::meaning::{JsonFieldCondition, ResponseRules, StatusCodeSet};
 pub use self::outcome::{FailureCause, RequestOutcome, RequestReport};

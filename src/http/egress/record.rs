@@ -48,6 +48,9 @@ pub(super) struct QueuedRecord {
     pub(super) left_out: u16,
 }
 
+/// A committed record, with its sequence number in the outbox.
+pub(super) type NumberedRecord = (u64, Box<QueuedRecord>);
+
 /// Identifies a group of records that are delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SenderKey {
@@ -234,6 +237,20 @@ impl QueuedRecord {
             parameters: request.map(|request| request.parameters()).unwrap_or_default(),
             see_other: None,
         }
+    }
+
+    /// Whether the body is the value itself as JSON, which a function of the application can get.
+    pub(super) fn is_plain_json(&self) -> bool {
+        self.format == BodyFormat::Single(PayloadFormat::Json) && self.version() == VERSION
+    }
+
+    /// Appends the JSON object as which a function gets this record. It must be
+    /// [plain JSON](Self::is_plain_json).
+    pub(super) fn write_delivery(&self, out: &mut Vec<u8>) {
+        let id = serde_json::Value::from(self.caller.as_ref().map_or("", Address::id));
+        out.extend_from_slice(format!(r#"{{"key":"{}","id":{id},"value":"#, self.key()).as_bytes());
+        out.extend_from_slice(if self.body.is_empty() { b"null" } else { &self.body });
+        out.push(b'}');
     }
 
     /// The `Idempotency-Key`: the message id, and a hash of sender and body. The hash distinguishes records

@@ -21,8 +21,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::AdaptiveBatcher;
-use super::lanes::{NumberedRecord, REFUSALS_MAX, RecordDisposition};
+use super::lanes::{REFUSALS_MAX, RecordDisposition};
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome};
+use super::record::NumberedRecord;
 
 pub(super) struct BadPointSearch {
     batches: AdaptiveBatcher,

@@ -28,6 +28,27 @@ impl Specification {
                 "the endpoint of {name} has `onFailure: block`, which would stop the whole job"
             ));
         }
+        #[cfg(feature = "http")]
+        incompatibilities.extend(self.outputs_to_programs());
         incompatibilities
+    }
+
+    /// Names the outputs whose function runs in a program, which the node stops after the move.
+    #[cfg(feature = "http")]
+    fn outputs_to_programs(&self) -> impl Iterator<Item = String> {
+        let mut outputs = self.connectors_of_kind::<fogfun_http::egress::FunctionEgressConfig>();
+        outputs.retain(|(_, output)| {
+            self.endpoints.iter().any(|endpoint| match &endpoint.functions {
+                ServedTypes::Function(name) => *name == output.function,
+                ServedTypes::Namespace(name) => name == output.function.namespace(),
+            })
+        });
+        outputs.into_iter().map(|(_, output)| {
+            format!(
+                "the output `{}` calls a Python function, but the node runs no Python after the move: send \
+                 its results to Kafka instead",
+                output.name
+            )
+        })
     }
 }

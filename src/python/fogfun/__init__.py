@@ -35,6 +35,7 @@ from . import _opened as _opened
 if TYPE_CHECKING:
     from ._application.app import App
     from ._application.function import Function
+    from ._classes.deliveries import Delivery
     from ._classes.fields import Field
     from ._classes.inputs import on, on_kafka, on_message, on_request, on_schedule, on_window, stored
     from ._classes.outputs import Output
@@ -45,6 +46,7 @@ else:
     _HOMES = {
         "App": "._application.app",
         "Function": "._application.function",
+        "Delivery": "._classes.deliveries",
         "Field": "._classes.fields",
         "Output": "._classes.outputs",
         "Key": "._codecs.annotations",
@@ -63,6 +65,7 @@ __all__ = [
     "BYTES",
     "JSON",
     "App",
+    "Delivery",
     "Failed",
     "Field",
     "Function",

@@ -10,6 +10,7 @@ from statefun.storage import make_address_storage_spec
 
 from .._classes.declarations import Place, timedelta_as_text
 from .._classes.members import Members
+from .._classes.outputs import FunctionEgress
 from .._serving.batch import BoundClass, bound_functions
 from .built_in import forget
 from .dispatch import Dispatcher
@@ -43,6 +44,7 @@ class App(StatefulFunctions):
         retry = retry and {key: timedelta_as_text(value) for key, value in retry.items()}
         self._settings = Settings(Place(), zone, position, port, retry, processes, ingress)
         self._classes: dict[str, Members] = {}
+        self._function_outputs: dict[str, FunctionEgress] = {}
 
 
 class Settings(NamedTuple):
@@ -64,6 +66,11 @@ def classes_of(app: App) -> dict[str, Members]:
     return app._classes
 
 
+def function_outputs_of(app: App) -> dict[str, FunctionEgress]:
+    """The keys are the function types as which the program serves the functions of these outputs."""
+    return app._function_outputs
+
+
 def add_class(app: App, dispatcher: Dispatcher) -> None:
     members = dispatcher.members
     if members.typename in bound_functions(app):
@@ -77,3 +84,24 @@ def add_class(app: App, dispatcher: Dispatcher) -> None:
     bound = BoundClass(handle, storage, members.is_async)
     bound.forget = partial(forget, members)
     bound_functions(app)[members.typename] = bound
+    for output in members.outputs:
+        if isinstance(output, FunctionEgress):
+            _add_function_output(app, output)
+
+
+def _add_function_output(app: App, output: FunctionEgress) -> None:
+    """Outputs with the same function share one egress, so that its calls never overlap."""
+    for other in app._function_outputs.values():
+        if other.receiver == output.receiver:
+            return
+        if other.receiver.function == output.receiver.function:
+            raise output.place.error(
+                f"the output at {other.place} has this function too, but another type, `refused` or `name`:"
+                " make them equal, or write a function for each"
+            )
+    if output.function_type in bound_functions(app):
+        raise output.place.error(f'another function has the name {output.id} too: add `name="…"` here')
+
+    app._function_outputs[output.function_type] = output
+    handle: Any = output.deliverer().handle
+    bound_functions(app)[output.function_type] = BoundClass(handle, make_address_storage_spec([]), False)

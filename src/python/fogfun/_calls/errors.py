@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import traceback
+from types import FrameType
 from typing import Any, Iterable
 
 FAILED_TICK = "_fogfun_schedule"
@@ -92,6 +93,16 @@ def report_outside_call(error: Exception) -> None:
     if _is_new(error, stack):
         frames = _without_machinery(traceback.StackSummary.extract(reversed(stack)))
         print(f"{type(error).__name__}: {error}{_place(frames)}", file=sys.stderr)
+
+
+def refusal_from(error: BaseException) -> Reject:
+    """Returns a rejection that the node quotes as it would quote `error`."""
+    return EarlierReject(explain(error)[0].encode(errors="backslashreplace").decode())
+
+
+def place_of_frame(frame: FrameType | None) -> str:
+    """Names the innermost line of the user's own code in the stack of another thread."""
+    return _place(_without_machinery(traceback.extract_stack(frame))) if frame else ""
 
 
 def explain(error: BaseException) -> tuple[str, str]:

@@ -20,7 +20,7 @@ import binascii
 import json
 from typing import Any, Dict
 
-from .._application.app import App, classes_of, settings_of
+from .._application.app import App, classes_of, function_outputs_of, settings_of
 from .._application.operator_call import callable_methods
 from .._classes.fields import StoredField
 from .._classes.members import Members
@@ -44,7 +44,8 @@ def declarations(app: App) -> Declared:
     declared = {"version": _VERSION, "name": app.name, "classes": classes, "dataclasses": writer.dataclasses}
     declared["place"] = str(settings_of(app).place)
     declared["objects"] = {typename: _for_operator(members) for typename, members in classes_of(app).items()}
-    declared["functions"] = [typename for typename in bound_functions(app) if typename not in classes]
+    own = {*classes, *function_outputs_of(app)}
+    declared["functions"] = [typename for typename in bound_functions(app) if typename not in own]
     # The value of an `Enum` may be of any type.
     plain: Declared = json.loads(json.dumps(declared, default=repr))
     return plain

@@ -16,10 +16,12 @@ from .._calls.sending import send_egress
 from .._codecs.codec import ANY, Codec, Shape
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import FORMATS, Packer, payload_format, unpack
+from .._codecs.stored import StoredCodecs
 from .._values.json import read_json
-from .._values.plain import message_json, message_tree_json, without_nan
+from .._values.plain import message_json, message_tree_json, state_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
 from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
+from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exception_class
 from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
@@ -61,11 +63,18 @@ class Output(Generic[T, A]):
 
     With `answer`, the type of a web service's answer, the output is for `self.ask`. A request without a body
     needs no `type`.
+
+    If `to` is a function, it gets the committed values in order, as a list of at most `batch` deliveries:
+
+        book = Output(write, Sale, batch=500, refused=[ValueError])
+
+    After an exception it gets them again. A `Reject` or an exception in `refused` makes a dead letter of the
+    value that causes it.
     """
 
     def __init__(
         self,
-        to: str,
+        to: str | Callable[[list[Delivery[T]]], object],
         type: builtins.type[T] | None = None,
         *,
         answer: builtins.type[A] | None = None,
@@ -76,7 +85,8 @@ class Output(Generic[T, A]):
         method: Literal["POST", "PUT", "PATCH", "DELETE", "GET"] | None = None,
         headers: Mapping[str, str] | None = None,
         delivered: Sequence[int | str] | Mapping[str, Any] | None = None,
-        refused: Sequence[int | str] | None = None,
+        refused: Sequence[int | str] | Sequence[builtins.type[Exception]] | None = None,
+        batch: int | None = None,
         give_up_after: timedelta | str | None = None,
         rate: str | None = None,
         timeout: timedelta | float | str | None = None,
@@ -89,7 +99,18 @@ class Output(Generic[T, A]):
         keys.update(giveUpAfter=timedelta_as_text(give_up_after), rate=rate, broker=broker)
         keys.update(answers=None if answer is None else True, requestsMax=requests_max)
         keys.update(timeout=timeout if isinstance(timeout, str) else duration_text(timeout))
-        self._egress = Egress(to, type, answer, name, home_assistant, keys)
+        if callable(to):
+            options: dict[str, Any] = {"answer": answer, "retain": retain, "qos": qos}
+            options.update(format=format, method=method, headers=headers, delivered=delivered)
+            options.update(home_assistant=home_assistant, requests_max=requests_max, broker=broker)
+            receiver = declare_receiver(to, type, name, refused, options)
+            self._egress: Egress = FunctionEgress(receiver, {**keys, "refused": None, "batch": batch})
+        elif batch is not None:
+            raise Place().error("only an output to a function has a `batch`")
+        elif isinstance(refused, (list, tuple)) and any(map(is_exception_class, refused)):
+            raise Place().error("only an output to a function has exceptions in `refused`")
+        else:
+            self._egress = Egress(to, type, answer, name, home_assistant, keys)
 
     @classmethod
     def egress(
@@ -320,6 +341,43 @@ class Egress:
         if self._codec.plain is bool:
             entity = with_bool_payloads(entity, bool_topics)
         return {"component": component, "name": name, **entity}
+
+
+class FunctionEgress(Egress):
+    """What an `Output` to a function declares. Its values keep their types, as those of fields do."""
+
+    def __init__(self, receiver: Receiver, keys: dict[str, Any]) -> None:
+        super().__init__("", receiver.type, None, receiver.name, None, keys)
+        self.to = receiver.name
+        self.receiver = receiver
+
+    def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
+        super()._bind(namespace, attribute, StoredCodecs(self.place.globals).of(self._type))
+        self.function_type = f"{namespace}/output.{self.receiver.name.replace('/', '.')}"
+
+    def deliverer(self) -> Deliverer:
+        return Deliverer(self.receiver, self._codec)
+
+    def publisher(self) -> Callable[..., None]:
+        packer = Packer(self._attribute, self._codec, object, state_tree_json)
+        head_by_length = lru_cache(maxsize=64)(partial(egress_head, self.id, packer.typename))
+
+        def publish(instance: Any, value: Any, /, **keywords: Any) -> None:
+            if keywords:
+                raise TypeError(
+                    f"`{self._attribute}` takes only its value: write `self.{self._attribute}(value)`"
+                )
+            _, _, content = packer.pack(value)
+            instance.context.add_effect(RECORD, head_by_length(len(content)) + content)
+
+        vars(publish)[EGRESS] = self
+        return publish
+
+    def question(self, /, *_values: Any, **_given: Any) -> dict[str, Any]:
+        raise TypeError(f"`{self._attribute}` cannot be asked, because an output's function gives no answer")
+
+    def document(self, bool_topics: set[str]) -> tuple[str, dict[str, Any]]:
+        return "fogfun.http.v1/egress", {"id": self.id, "function": self.function_type, **self._keys}
 
 
 def _result_json(value: Any) -> bytes:

@@ -1,0 +1,156 @@
+//! Calls the functions of outputs: an operation in Rust on another thread, or a function of the Python
+//! program. [`fogfun_http::egress`] decides what each call gets.
+//!
+//! Invariant: each call is answered by exactly one driver message to its connector, when the function has
+//! returned or the supervisor has given the call up. A function in Rust may take for ever.
+
+use std::io::Write as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
+use fogfun_core::function::{AsyncOperation, panicked};
+use fogfun_core::remote::call::{CallAttempt, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::config::RetryPolicy;
+use fogfun_core::remote::extension::{BatchStop, StopCause};
+use fogfun_core::remote::outcome::{judge, printable};
+use fogfun_core::remote::request::{RecipientKind, encode_request_for};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::json::DELIVERIES_TYPENAME;
+use fogfun_core::value::key_group::KeyGroup;
+use fogfun_core::value::{Address, TypeName, TypedValue};
+use fogfun_core::wiring::{FunctionBinding, Wiring as _};
+use fogfun_http::egress::{DeliveryCall, DeliveryOutcome, FunctionEgressConfig};
+use fogfun_module::Application;
+use fogfun_process::inbox::Inbox;
+use smol::LocalExecutor;
+
+use crate::connections::driver::{ConnectorDriver, DriverContext};
+use crate::dev::is_under_dev;
+use crate::event::ShellEvent;
+use crate::programs::ProgramRunner;
+
+pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
+    Box::new(FunctionEgressDriver {
+        egresses: node.application.connectors_of_kind(),
+        application: Arc::clone(node.application),
+        programs: Rc::clone(node.programs),
+        executor: Rc::clone(node.executor),
+        inbox: Arc::clone(node.inbox),
+        is_started: false,
+    })
+}
+
+struct FunctionEgressDriver {
+    egresses: Vec<(ConnectorIndex, Arc<FunctionEgressConfig>)>,
+    application: Arc<Application>,
+    programs: Rc<ProgramRunner>,
+    executor: Rc<LocalExecutor<'static>>,
+    inbox: Arc<Inbox<ShellEvent>>,
+    /// Whether `start` was called. An offline command never calls it, so no function runs then.
+    is_started: bool,
+}
+
+impl ConnectorDriver for FunctionEgressDriver {
+    fn start(&mut self) -> Result<(), String> {
+        self.is_started = true;
+        Ok(())
+    }
+
+    fn handle_driver_message(&mut self, connector: ConnectorIndex, message: &DriverMessage) {
+        if !self.is_started {
+            return;
+        }
+        let Some(call) = message.get::<DeliveryCall>().cloned() else { return };
+        let Some((_, config)) = self.egresses.iter().find(|(own, _)| *own == connector) else {
+            unreachable!("only an output to a function sends this message")
+        };
+
+        let config = Arc::clone(config);
+        let application = Arc::clone(&self.application);
+        let programs = Rc::clone(&self.programs);
+        let inbox = Arc::clone(&self.inbox);
+        let task = async move {
+            let deliveries = TypedValue::new(DELIVERIES_TYPENAME, call.deliveries.clone());
+            let outcome = match application.operations.get(&config.function) {
+                Some(operation) => run_operation(Arc::clone(operation), deliveries).await,
+                None => call_program(&application, &programs, &config.function, deliveries).await,
+            };
+            if is_under_dev() {
+                show(&config.name, &call, &outcome);
+            }
+            let group = KeyGroup::from_id(config.name.as_str());
+            inbox.push(ShellEvent::DriverMessage { connector, group, message: DriverMessage::new(outcome) });
+        };
+        self.executor.spawn(task).detach();
+    }
+}
+
+async fn run_operation(operation: Arc<dyn AsyncOperation>, deliveries: TypedValue) -> DeliveryOutcome {
+    let result = smol::unblock(move || {
+        catch_unwind(AssertUnwindSafe(|| operation.run(&deliveries)))
+            .unwrap_or_else(|panic| Err(panicked(&*panic)))
+    });
+    let Err(error) = result.await else { return DeliveryOutcome::Returned };
+    let text = printable(error.to_string().as_bytes());
+    if error.is_terminal() { DeliveryOutcome::Refused(text) } else { DeliveryOutcome::Failed(text) }
+}
+
+/// Invokes a function type that has no state and no effects, with one message.
+async fn call_program(
+    application: &Application,
+    programs: &ProgramRunner,
+    function: &TypeName,
+    deliveries: TypedValue,
+) -> DeliveryOutcome {
+    let Some(FunctionBinding::Remote(endpoint)) = application.binding(function) else {
+        unreachable!("the application was linked")
+    };
+    let config = &application.endpoints[endpoint.0].config;
+    // The id chooses among the program's processes, so a function always runs in the same one.
+    let Ok(target) = Address::new(function.clone(), function.name()) else {
+        unreachable!("a name is shorter than the longest id")
+    };
+    let Some(url) = config.url.url_for(&target) else { unreachable!("a program serves any name") };
+
+    let recipient = RecipientKind::Program;
+    let extension = recipient.extension(application.named_zone().as_ref());
+    let message = Envelope { caller: None, value: deliveries, headers: None };
+    let call = CallAttempt {
+        number: CallNumber(0),
+        endpoint,
+        url,
+        body: encode_request_for(recipient, &extension, &target, [].into_iter(), [&message].into_iter()),
+        kind: CallKind::Ordinary,
+        is_extra: false,
+        reply_bytes_max: None,
+    };
+    outcome_of(&programs.perform(&call).await, &config.retry)
+}
+
+fn outcome_of(outcome: &CallOutcome, retry: &RetryPolicy) -> DeliveryOutcome {
+    let reply = match (judge(outcome, retry), outcome) {
+        (Ok(reply), _) => reply,
+        // The cause is quoted without the words of the transport, which mean nothing to an output's user.
+        (Err(_), CallOutcome::Answered { body, .. }) => return DeliveryOutcome::Failed(printable(body)),
+        (Err(_), CallOutcome::Failed { text, .. }) => return DeliveryOutcome::Failed(text.clone()),
+    };
+    match BatchStop::read(&reply.body, 1) {
+        Ok(None) => DeliveryOutcome::Returned,
+        Ok(Some(BatchStop { error, cause: StopCause::Rejection, .. })) => DeliveryOutcome::Refused(error),
+        Ok(Some(BatchStop { error, .. })) => DeliveryOutcome::Failed(error),
+        Err(error) => DeliveryOutcome::Failed(error.to_string()),
+    }
+}
+
+/// Prints a call the way `dev` prints a record: a label, the egress, and the beginning of the payload.
+fn show(egress: &TypeName, call: &DeliveryCall, outcome: &DeliveryOutcome) {
+    let end = match outcome {
+        DeliveryOutcome::Returned => "done".to_owned(),
+        DeliveryOutcome::Refused(error) => format!("refused: {error}"),
+        DeliveryOutcome::Failed(error) => format!("failed: {error}"),
+    };
+    let _terminal_closed =
+        writeln!(std::io::stdout(), "call {egress} {} -> {end}", printable(&call.deliveries));
+}
