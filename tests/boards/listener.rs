@@ -252,6 +252,22 @@ fn a_standby_that_stops_publishes_no_will_but_a_client_that_vanishes_does() {
     assert_eq!(records.iter().map(|record| &record.topic).collect::<Vec<_>>(), ["will/b"]);
 }
 
+#[test]
+fn a_client_that_leaves_a_frozen_standby_for_another_board_publishes_no_will() {
+    let cluster = Cluster::start();
+    wait_for_equal_copies(&cluster.boards);
+    let (leader, _) = cluster.client_at(|(leader, _)| leader);
+    let freezing = (leader + 1) % 3;
+    let staying = (leader + 2) % 3;
+    let wills = Subscriber::start(cluster.ports[leader], Version::Mqtt5, "w", "will/#", Qos::ExactlyOnce);
+    let _passed = cluster.client_with_will(freezing, b'a');
+    cluster.boards[freezing].freeze();
+    let _returned = cluster.client_with_will(staying, b'a');
+    drop(cluster.client_with_will(staying, b'b'));
+    let records = wills.wait_for(1, WAIT_MAX, Duration::from_millis(200));
+    assert_eq!(records.iter().map(|record| &record.topic).collect::<Vec<_>>(), ["will/b"]);
+}
+
 const TICK: Duration = Duration::from_millis(10);
 
 struct Cluster {

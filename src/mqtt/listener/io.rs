@@ -1,7 +1,7 @@
 //! The inputs and outputs that the listener exchanges with the code that owns its sockets, in batches.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -46,6 +46,7 @@ pub enum ListenerInput {
         connection: ConnectionNumber,
         peer: SocketAddr,
         reached: FirstContactTime,
+        route: ClientRoute,
     },
     /// The client of a new connection speaks TLS. This input comes before the first bytes.
     Encrypted {
@@ -111,6 +112,18 @@ impl FirstContactTime {
             Self::At(time) | Self::Before(time) => time,
         }
     }
+}
+
+/// The way on which a connection reaches the listener. If a device returns on another route, the listener
+/// assumes that a board has failed, and not the device.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientRoute {
+    /// The client is connected to the active board.
+    Direct,
+    /// A standby forwards the connection. It draws this number anew whenever it has dropped its clients.
+    Standby(u64),
+    /// A standby of version 0.1.4 or older, which sends no such number, forwards it from this address.
+    OlderStandby(IpAddr),
 }
 
 /// The listener's commands for its sockets. One for a closed connection has no effect, except that an `Admit`

@@ -7,12 +7,14 @@
 //! | [`declared_sessions`] | the sessions that the [`hub`] declares |
 //! | [`publishing`] | the way of records, results and wills to the dispatcher |
 //! | [`returning_clients`] | the results for subscribers that return after a downtime |
+//! | [`returning_devices`] | the wills of devices that return after the loss of a board |
 
 mod admission;
 mod declared_sessions;
 mod publishing;
 mod recovery;
 mod returning_clients;
+mod returning_devices;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -96,8 +98,8 @@ impl Server {
             ListenerInput::ForeignOrigin { connection, origin } => {
                 self.handshakes.on_foreign_origin(connection, &origin)
             }
-            ListenerInput::Opened { connection, peer, reached } => {
-                self.handshakes.on_opened(context.now, connection, peer, reached);
+            ListenerInput::Opened { connection, peer, reached, route } => {
+                self.handshakes.on_opened(context.now, connection, peer, reached, route);
                 advance(&mut self.sweep_at, context.now + CONNECT_TIME_MAX);
             }
             ListenerInput::TurnedAway { peer, connections_max } => {
@@ -137,9 +139,8 @@ impl Server {
     }
 
     fn on_received(&mut self, connection: ConnectionNumber, bytes: &[u8], context: &mut ListenerContext<'_>) {
-        let session = self.sessions.touch_connected(connection);
-        if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
-            accepted.on_received(context.now, bytes);
+        if let Some(session) = self.sessions.touch_connected(connection) {
+            session.on_received(bytes, context);
         } else if let Some(replaced) = self.handshakes.replaced(connection) {
             if self.hub.take_late_answer(replaced, bytes, context) {
                 self.handshakes.give_up(connection, context);

@@ -54,6 +54,9 @@ pub(super) struct StoredSession<'a> {
     /// Set if module.yaml has declared the session. Older versions drop this field when they start.
     #[b(10)]
     pub(super) declaration: Option<StoredDeclaration<'a>>,
+    /// The `DeviceKey` that belongs to `will`. Versions up to 0.1.4 ignore and omit it.
+    #[n(11)]
+    pub(super) device: Option<u64>,
 }
 
 #[derive(Encode, Decode)]

@@ -15,7 +15,7 @@ use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
@@ -321,7 +321,8 @@ impl Simulation {
 
     fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: FirstContactTime) {
         let peer = ([10, 0, 0, 1], 1_000).into();
-        self.tell_listener(board, self.now, ListenerInput::Opened { connection, peer, reached });
+        let route = ClientRoute::Direct;
+        self.tell_listener(board, self.now, ListenerInput::Opened { connection, peer, reached, route });
     }
 
     fn close_towards_client(&mut self, link: u64) {

@@ -11,6 +11,7 @@ mod declared;
 mod deferrable;
 mod late;
 mod limits;
+mod lost_boards;
 mod missed;
 mod packets;
 mod records_in;
@@ -22,6 +23,7 @@ mod stored;
 pub(super) mod symptoms;
 mod wills;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +32,7 @@ use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, DriverMessage
 use fogfun_core::limits::WorkerLimits;
 use fogfun_module::{Application, Specification};
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
 use packets::*;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
@@ -203,10 +205,15 @@ impl Rig {
 
     /// Opens a connection that has reached a board earlier.
     fn open_since(&mut self, reached: FirstContactTime) -> usize {
+        let address = [10, 0, 0, u8::try_from(self.sockets.len() % 256).unwrap()];
+        self.open_from(address.into(), reached, ClientRoute::Direct)
+    }
+
+    fn open_from(&mut self, address: IpAddr, reached: FirstContactTime, route: ClientRoute) -> usize {
         let number = self.sockets.len();
-        let peer = ([10, 0, 0, u8::try_from(number % 256).unwrap()], 1_000).into();
+        let connection = ConnectionNumber(number as u64);
         self.sockets.push(Socket::default());
-        self.input(ListenerInput::Opened { connection: ConnectionNumber(number as u64), peer, reached });
+        self.input(ListenerInput::Opened { connection, peer: (address, 1_000).into(), reached, route });
         number
     }
 

@@ -14,7 +14,7 @@ use fogfun::connector::{
     WorkerApi,
 };
 use fogfun::mqtt::listener::ListenerConfig;
-use fogfun::mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
+use fogfun::mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
@@ -50,6 +50,7 @@ pub fn run(data: &[u8]) {
                 connection,
                 peer,
                 reached: FirstContactTime::At(now),
+                route: ClientRoute::Direct,
             });
             connection
         });

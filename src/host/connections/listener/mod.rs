@@ -36,7 +36,7 @@ use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::users::PasswordFile;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
 use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
@@ -413,7 +413,12 @@ impl ListenerSockets {
             let reached_at = socket.established_at.checked_sub(waited);
             FirstContactTime::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
         });
-        self.inputs.push(ListenerInput::Opened { connection, peer: passed.peer, reached });
+        self.inputs.push(ListenerInput::Opened {
+            connection,
+            peer: passed.peer,
+            reached,
+            route: passed.route,
+        });
         // The TLS port accepts no unencrypted client, even from a follower that still has a plain port.
         if passed.transport == Transport::Tls || socket.transport == Transport::Tls {
             socket.transport = Transport::Tls;
@@ -567,6 +572,7 @@ impl ListenerSockets {
             connection,
             peer,
             reached: FirstContactTime::At(established_at),
+            route: ClientRoute::Direct,
         });
         if transport == Transport::Tls {
             self.inputs.push(ListenerInput::Encrypted { connection });

@@ -1,16 +1,20 @@
 //! A follower's side of the listener's port: it forwards each connection to the leader.
 //!
 //! ```text
-//! client ─▶ follower ── "PROXY TCP4 client follower port port waited\r\n", the client's bytes ─▶ leader
-//!        ◀─          ◀──────────────────────────── the leader's bytes ──────────────────────────
+//! client ─▶ follower ── "PROXY TCP4 client follower port port waited run=N\r\n", its bytes ─▶ leader
+//!        ◀─          ◀────────────────────────── the leader's bytes ────────────────────────
 //! ```
 //! The relay parses no MQTT, so every acknowledgement still comes from the leader. `waited` is the time from
 //! the client's handshake to the relay's own with the leader, in milliseconds. The leader uses it to
 //! recognise a connection that its client has since replaced. Older leaders ignore this field, and older
 //! followers omit it.
 //!
-//! A TLS client is forwarded to the same port of the leader as all other clients, with the word `tls` at the
-//! end of the line. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
+//! A *run* of the relay lasts until it drops all its connections, and has a random number. The leader
+//! compares these numbers to see that a device returns through another board, or through one that has lost
+//! the device unnoticed. Versions up to 0.1.4 neither send nor read this field.
+//!
+//! A TLS client is forwarded to the same port of the leader as all other clients, with the word `tls` right
+//! after `waited`. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
 //! without a plain port accepts these connections at its TLS port.
 //!
 //! Invariants:
@@ -21,6 +25,7 @@
 //! The module `connections::relaying` carries the bytes.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,6 +34,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use fogfun_core::admin::AlarmKind;
+use fogfun_mqtt::listener::io::ClientRoute;
 use fogfun_mqtt::listener::{TlsConfig, is_address_check};
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
@@ -61,8 +67,16 @@ pub(super) struct ProxyLine {
     /// How long the connection has waited at the follower; `None` if the follower runs an older version.
     pub(super) waited: Option<embassy_time::Duration>,
     pub(super) transport: Transport,
+    pub(super) route: ClientRoute,
     /// The length of the PROXY line in bytes, including its line ending.
     pub(super) length: usize,
+}
+
+/// The leader of one run of the relay, and the random number of that run.
+#[derive(Clone, Copy)]
+struct RelayRun {
+    route: RouteToLeader,
+    number: u64,
 }
 
 impl RelayState {
@@ -101,9 +115,10 @@ impl RelayState {
                 self.changed().await;
                 continue;
             };
-            // Dropping the executor closes the connections of this term.
+            let run = RelayRun { route, number: RandomState::new().hash_one(route.term) };
+            // Dropping the executor closes the connections of this run.
             let passing = LocalExecutor::new();
-            passing.run(self.serve(route, &ports, connections_max, &passing)).await;
+            passing.run(self.serve(run, &ports, connections_max, &passing)).await;
         }
     }
 
@@ -119,25 +134,27 @@ impl RelayState {
             return None;
         }
         let length = rest.iter().position(|byte| *byte == b'\n')?;
-        let mut words = str::from_utf8(&rest[..length]).ok()?.trim_end().split(' ');
+        let mut words = str::from_utf8(&rest[..length]).ok()?.trim_end().split(' ').peekable();
         let address = words.nth(1)?.parse().ok()?;
         let port = words.nth(1)?.parse().ok()?;
         let waited_ms = words.nth(1).and_then(|word| word.parse::<u32>().ok());
         let waited = waited_ms.map(|ms| embassy_time::Duration::from_millis(ms.into()));
-        let transport = if words.next() == Some(TLS) { Transport::Tls } else { Transport::Plain };
+        let transport = if words.next_if_eq(&TLS).is_some() { Transport::Tls } else { Transport::Plain };
+        let run = words.next().and_then(|word| word.strip_prefix(RUN)?.parse().ok());
         Some(ProxyLine {
             peer: SocketAddr::new(address, port),
             waited,
             transport,
+            route: run.map_or(ClientRoute::OlderStandby(board), ClientRoute::Standby),
             length: PROXY.len() + length + 1,
         })
     }
 
-    /// Forwards new connections along `route`. Returns when the leader changes, or has been missing for too
-    /// long.
+    /// Forwards new connections to the leader of `run`. Returns when the leader changes, or has been
+    /// missing for too long.
     async fn serve(
         self: &Arc<Self>,
-        route: RouteToLeader,
+        run: RelayRun,
         ports: &[(Async<TcpListener>, Transport)],
         connections_max: usize,
         passing: &LocalExecutor<'static>,
@@ -146,7 +163,7 @@ impl RelayState {
         let mut silent = VecDeque::<(SocketAddr, Sender<()>)>::new();
         loop {
             match self.leader() {
-                Some(leader) if leader == route => {}
+                Some(leader) if leader == run.route => {}
                 Some(_) => return,
                 // Wait before closing: if the leader's heartbeat was only late, its clients stay connected
                 // and their wills are not published.
@@ -181,7 +198,7 @@ impl RelayState {
                     }
 
                     if !displaced.is_closed() {
-                        passing.spawn(ForwardingGuard::take(self).serve(accepted, route, displaced)).detach();
+                        passing.spawn(ForwardingGuard::take(self).serve(accepted, run, displaced)).detach();
                     }
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::ConnectionAborted => {}
@@ -221,9 +238,9 @@ impl ForwardingGuard {
         Self(Arc::clone(relay))
     }
 
-    async fn serve(self, accepted: AcceptedConnection, route: RouteToLeader, displaced: Receiver<()>) {
+    async fn serve(self, accepted: AcceptedConnection, run: RelayRun, displaced: Receiver<()>) {
         let address = accepted.peer.ip();
-        if let Err(error) = pass(accepted, route, displaced).await {
+        if let Err(error) = pass(accepted, run, displaced).await {
             self.0.report(
                 AlarmKind::RelayFailed,
                 format!(
@@ -263,7 +280,7 @@ async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<
 /// is not an error.
 async fn pass(
     AcceptedConnection { stream, peer, transport }: AcceptedConnection,
-    route: RouteToLeader,
+    run: RelayRun,
     displaced: Receiver<()>,
 ) -> io::Result<()> {
     let client = Async::new(stream)?;
@@ -281,7 +298,7 @@ async fn pass(
         return Err(io::Error::other("another board mistakes this standby for the active board"));
     }
 
-    match forward(&client, peer, transport, route, &first).await {
+    match forward(&client, peer, transport, run, &first).await {
         // keepalived's check meets every takeover, and does not count as a client.
         Err(_) if is_address_check(&first) => Ok(()),
         outcome => outcome,
@@ -293,14 +310,14 @@ async fn forward(
     client: &Async<TcpStream>,
     peer: SocketAddr,
     transport: Transport,
-    route: RouteToLeader,
+    RelayRun { route, number }: RelayRun,
     first: &[u8],
 ) -> io::Result<()> {
     let leader = dial(route, DIAL_TIME_MAX).await;
     let leader = leader.map_err(|error| io::Error::other(format!("{}: {error}", route.to)))?;
     let reached_at = established_at(client.get_ref(), &clock::now);
     let waited = established_at(leader.get_ref(), &clock::now).saturating_duration_since(reached_at);
-    let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport).into_bytes();
+    let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport, number).into_bytes();
     line.extend(first);
     // Set no time limits here: the leader itself recognises a connection that its client has since replaced,
     // and disconnects clients that do not read.
@@ -308,12 +325,13 @@ async fn forward(
 }
 
 /// Builds the PROXY line that precedes a forwarded connection: version 1 of HAProxy's protocol, followed by
-/// the milliseconds that the client has waited, and by `tls` for a TLS client.
+/// the milliseconds that the client has waited, by `tls` for a TLS client, and by the run's number.
 fn proxy_line(
     client: SocketAddr,
     own: SocketAddr,
     waited: embassy_time::Duration,
     transport: Transport,
+    run: u64,
 ) -> String {
     let from = client.ip().to_canonical();
     let to = own.ip().to_canonical();
@@ -321,13 +339,14 @@ fn proxy_line(
     let line =
         format!("{PROXY}TCP{version} {from} {to} {} {} {}", client.port(), own.port(), waited.as_millis());
     match transport {
-        Transport::Plain => format!("{line}\r\n"),
-        Transport::Tls => format!("{line} {TLS}\r\n"),
+        Transport::Plain => format!("{line} {RUN}{run}\r\n"),
+        Transport::Tls => format!("{line} {TLS} {RUN}{run}\r\n"),
     }
 }
 
 const PROXY: &str = "PROXY ";
 const TLS: &str = "tls";
+const RUN: &str = "run=";
 /// How long a client without TLS may take to send its first byte. The listener has the same limit.
 const SETUP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause after `accept` fails, for example because the process is out of files.

@@ -5,9 +5,13 @@
 //!
 //! - some client has connected since, which shows that the network works,
 //! - its own client has not returned within a minute after that, or within 1.5 times its keep-alive, and
-//! - nothing was published to its topic meanwhile, as by the same device under a new client id.
+//! - nothing was published to its topic meanwhile, as by the same device under a new client id. This
+//!   condition does not apply to a topic on which several devices have left a will.
+
+use std::net::IpAddr;
 
 use embassy_time::{Duration, Instant};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record::{Record, RecordFields, expiry_ms};
 use super::topic_hash::TopicHash;
@@ -34,6 +38,11 @@ enum WillState {
     /// reconnects.
     DueAt(Instant),
 }
+
+/// Recognises a device whose client id changes: the hash of its IP address, its user, and the topic and
+/// payload of its will. It is stored, so its formula must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DeviceKey(pub(crate) u64);
 
 impl Will {
     pub(crate) fn new(record: Record, delay_s: u32, expiry_s: Option<u32>, keep_alive_s: u16) -> Self {
@@ -93,6 +102,18 @@ impl Will {
 
     pub(crate) fn topic(&self) -> TopicHash {
         TopicHash::new(self.record.fields().topic)
+    }
+
+    /// Returns the key of the device that has connected with this will.
+    pub(crate) fn device(&self, address: IpAddr, user: &str) -> DeviceKey {
+        // A port that is open for IPv6 too reports an IPv4 address in this mapped form.
+        let address = match address {
+            IpAddr::V4(address) => address.to_ipv6_mapped(),
+            IpAddr::V6(address) => address,
+        };
+        let fields = self.record.fields();
+        let parts = [&address.octets(), user.as_bytes(), fields.topic.as_bytes(), fields.payload];
+        DeviceKey(parts.into_iter().fold(0, |hash, part| xxh3_64_with_seed(part, hash)))
     }
 
     /// Schedules a will that was stored before a restart. Its client gets a minute to reconnect, or longer if

@@ -122,6 +122,7 @@ impl Server {
         let user = connect.login.as_ref().map(|login| login.user.as_str());
         let mut takeovers = (context.now, 0);
         let mut resumed = None;
+        let is_known = self.sessions.with_id(&connect.client_id).is_some();
         if let Some(old) = self.sessions.with_id(&connect.client_id) {
             let (since, count) =
                 Some(old.takeovers).filter(|it| context.now < it.0 + TAKEOVERS_WITHIN).unwrap_or(takeovers);
@@ -133,6 +134,9 @@ impl Server {
             self.wills.remove(session_number);
             if let Some(old) = self.sessions.get_mut(session_number) {
                 old.discard_held_will(context);
+                if is_same_user && old.is_lost_by_board(Some(arrival.route), context.now) {
+                    old.suspend_will(context);
+                }
             }
             self.disconnect(session_number, Some(code::TAKEN_OVER), context);
 
@@ -149,6 +153,7 @@ impl Server {
             return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut context.state.wire);
         };
         self.sessions.assign(connection, Some(session_number));
+        self.sessions.set_device(session_number, arrival.device());
         if let Some(session) = self.sessions.touch(session_number) {
             let ends = self.ending.iter().filter(|(origin, _)| *origin == session.origin);
             let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
@@ -161,6 +166,9 @@ impl Server {
             };
             session.takeovers = takeovers;
             session.attach(arrival, awaited, context);
+        }
+        if !is_known {
+            self.suspend_older_wills(session_number, context);
         }
 
         // A resumed session already has filters and may send no SUBSCRIBE, so register it as a subscriber

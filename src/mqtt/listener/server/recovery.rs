@@ -10,6 +10,7 @@ use super::{SESSION_KINDS, Server};
 use crate::listener::context::ListenerContext;
 use crate::listener::hub::users::RecoveredDeclaredSessions;
 use crate::listener::retained;
+use crate::listener::sessions::inherited_wills::InheritedWills;
 use crate::listener::sessions::session::{NEVER_EXPIRES, Session, granted_expiry_s};
 use crate::listener::storage_format::{DISPATCHER, StoredLoss, StoredSession, number_of, session_number_of};
 
@@ -43,9 +44,6 @@ impl Server {
                 stored.expiry_s = stored.expiry_s.min(expiry_s_max);
                 declarations.add(id, &mut stored, &config);
                 let session = Session::new(id.into(), &stored, is_persistent, now);
-                if let Some(will) = &session.will {
-                    self.wills.insert(will, session.session_number);
-                }
                 if is_persistent && stored.absent_since_ms.is_none() {
                     restarted.push(session.session_number);
                 }
@@ -58,6 +56,7 @@ impl Server {
             ControlFlow::Continue(())
         })?;
 
+        self.wills = InheritedWills::new(&self.sessions);
         let lost = self.recover_keys(context)?;
         retained::measure(context)?;
         self.recover_roster(context)?;

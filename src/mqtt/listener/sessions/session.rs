@@ -6,6 +6,7 @@
 
 mod packets;
 mod sending;
+mod suspended_will;
 
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use fogfun_core::state::value::to_cbor;
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::suspended_will::SuspendedWill;
 use super::connection::Connection;
 use super::filters::SessionSubscriptions;
 use super::queue::DeliveryQueue;
@@ -26,8 +28,9 @@ use crate::listener::access::ClientIdentity;
 use crate::listener::client_faults::ClientFaults;
 use crate::listener::context::{LAZILY, ListenerContext, quoted_excerpt};
 use crate::listener::declarations::DeclaredSession;
+use crate::listener::io::ClientRoute;
 use crate::listener::records::record::Record;
-use crate::listener::records::will::Will;
+use crate::listener::records::will::{DeviceKey, Will};
 use crate::listener::storage_format::{StoredDeclaration, StoredSession, client_key};
 use crate::listener::wire::handshakes::CompletedConnect;
 use crate::listener::wire::reader::Publish;
@@ -71,12 +74,18 @@ pub(crate) struct Session {
     /// When the client's last connection first arrived at any board; `None` if an older version stored the
     /// session.
     pub(crate) reached_at: Option<Instant>,
+    /// The route of the client's last connection; `None` if that was before the node's start.
+    pub(crate) route: Option<ClientRoute>,
+    /// The device of the client's last connection, if that had a will. Only `SessionTable::set_device` may
+    /// change it, because the table has an index of these keys.
+    pub(super) device: Option<DeviceKey>,
     expiry_s: u32,
     pub(crate) absent_since: Instant,
     /// A record number above all that the queue has used. If the queue is empty after a restart, its
     /// numbering continues here.
     unused_number: Option<u64>,
     pub(crate) will: Option<Box<Will>>,
+    suspended_will: Option<Box<SuspendedWill>>,
     /// Whether this session is currently written to storage.
     is_stored: bool,
     /// Whether a retained will is still to be stored, because storage had no room.
@@ -139,12 +148,15 @@ impl Session {
             uses_qos_2: false,
             takeovers: (now, 0),
             reached_at: stored.reached_ms.map(|ms| Instant::from_millis(ms.min(now.as_millis()))),
+            route: None,
+            device: stored.device.map(DeviceKey),
             expiry_s: stored.expiry_s,
             absent_since: stored
                 .absent_since_ms
                 .map_or(now, |ms| Instant::from_millis(ms.min(now.as_millis()))),
             unused_number: stored.unused_number,
             will: stored.will.as_ref().and_then(Will::inherit).map(Box::new),
+            suspended_will: None,
             is_stored: is_persistent || stored.will.is_some(),
             owes_will: false,
             forget_at: None,
@@ -182,6 +194,7 @@ impl Session {
         self.has_connected = true;
         self.will = arrival.connect.will.take().map(Box::new);
         self.reached_at = Some(arrival.reached.latest());
+        self.route = Some(arrival.route);
         let may_be_given_up = arrival.may_be_given_up(context.now);
         self.connection = Some(Box::new(Connection::new(context.now, arrival, self.origin, connack, config)));
         if may_be_given_up {
@@ -213,11 +226,7 @@ impl Session {
     pub(crate) fn detach(&mut self, reason: Option<u8>, context: &mut ListenerContext<'_>) -> Option<Record> {
         let connection = self.connection.take()?;
         self.is_expected = self.is_persistent && reason == Some(code::SHUTTING_DOWN);
-        // Discard the will: the client is alive, and reconnected only because the node stalled or a standby
-        // stopped.
-        if reason == Some(code::TAKEN_OVER) && connection.may_return(context.now) {
-            self.will = None;
-        }
+        self.suspended_will = None;
         // No DISCONNECT may precede the CONNACK [3.14.0-1].
         let disconnect = if connection.is_welcomed() { reason } else { None };
         connection.writer.close(disconnect, &mut context.state.wire);
@@ -366,7 +375,8 @@ impl Session {
 
     /// The memory of the session and its connection, without the queue and large packets.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let of_will = self.will.as_deref().map_or(0, Will::memory_bytes);
+        let suspended = self.suspended_will.as_ref().map(|suspended| &suspended.will);
+        let of_will = self.will.as_ref().or(suspended).map_or(0, |will| will.memory_bytes());
         let of_connection = self.connection.as_deref().map_or(0, Connection::memory_bytes);
         SESSION_BYTES
             + self.id.len()
@@ -419,6 +429,7 @@ impl Session {
             unused_number: self.unused_number,
             reached_ms: self.reached_at.map(|time| time.as_millis()),
             is_expected: self.is_expected.then_some(true),
+            device: will.as_ref().and(self.device).map(|device| device.0),
             will,
             is_clean: (!self.is_persistent).then_some(true),
             has_fed_no_ingress: (self.is_persistent && !self.may_feed_ingress).then_some(true),

@@ -4,7 +4,7 @@
 //! listener returns from the current event. So a packet or a commit costs no work for the sessions that it
 //! does not concern.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fogfun_core::connector::io::ConnectionNumber;
 use smol_str::SmolStr;
@@ -13,6 +13,7 @@ use super::connection::Connection;
 use super::session::Session;
 use crate::listener::config::STALL_MIN;
 use crate::listener::context::ListenerContext;
+use crate::listener::records::will::DeviceKey;
 
 #[derive(Default)]
 pub(crate) struct SessionTable {
@@ -20,6 +21,7 @@ pub(crate) struct SessionTable {
     all: BTreeMap<u64, Box<SessionSlot>>,
     by_id: BTreeMap<SmolStr, u64>,
     by_connection: BTreeMap<ConnectionNumber, u64>,
+    by_device: BTreeSet<(DeviceKey, u64)>,
     touched: VecDeque<u64>,
     /// The sessions that wait for a commit.
     awaiting: Vec<u64>,
@@ -59,12 +61,14 @@ impl SessionTable {
         let usage = ByteUsage::default();
         self.persistent += usize::from(session.is_persistent);
         self.by_id.insert(session.id.clone(), session_number);
+        self.by_device.extend(session.device.map(|device| (device, session_number)));
         let slot = SessionSlot { session, usage, is_touched: false, is_awaiting: false, is_blocked: false };
         self.all.insert(session_number, Box::new(slot));
         self.recount(session_number);
     }
 
     pub(crate) fn remove(&mut self, session_number: u64) -> Option<Session> {
+        self.set_device(session_number, None);
         let slot = self.all.remove(&session_number)?;
         self.persistent -= usize::from(slot.session.is_persistent);
         self.by_id.remove(&slot.session.id);
@@ -78,6 +82,22 @@ impl SessionTable {
             Some(session_number) => self.by_connection.insert(connection, session_number),
             None => self.by_connection.remove(&connection),
         };
+    }
+
+    /// Notes which device has connected to a session.
+    pub(crate) fn set_device(&mut self, session_number: u64, device: Option<DeviceKey>) {
+        let Some(session) = self.get_mut(session_number) else { return };
+        if let Some(former) = std::mem::replace(&mut session.device, device) {
+            self.by_device.remove(&(former, session_number));
+        }
+        self.by_device.extend(device.map(|device| (device, session_number)));
+    }
+
+    /// Returns the other sessions that have this session's device.
+    pub(crate) fn of_same_device(&self, session: &Session) -> impl Iterator<Item = &Session> {
+        let entries = session.device.map(|device| self.by_device.range((device, 0)..=(device, u64::MAX)));
+        let others = entries.into_iter().flatten().filter(|(_, other)| *other != session.session_number);
+        others.filter_map(|(_, other)| self.get(*other))
     }
 
     pub(crate) fn get(&self, session_number: u64) -> Option<&Session> {

@@ -22,7 +22,8 @@ use super::writer::turn_away;
 use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code};
 use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::io::{FirstContactTime, SocketCommand};
+use crate::listener::io::{ClientRoute, FirstContactTime, SocketCommand};
+use crate::listener::records::will::DeviceKey;
 
 #[derive(Default)]
 pub(crate) struct PendingConnects(BTreeMap<ConnectionNumber, ConnectStage>);
@@ -31,6 +32,7 @@ enum ConnectStage {
     Incomplete {
         peer: SocketAddr,
         reached: FirstContactTime,
+        route: ClientRoute,
         is_encrypted: bool,
         foreign_origin: Option<String>,
         bytes: Vec<u8>,
@@ -50,6 +52,7 @@ pub(crate) struct CompletedConnect {
     pub(crate) connection: ConnectionNumber,
     pub(crate) peer: SocketAddr,
     pub(crate) reached: FirstContactTime,
+    pub(crate) route: ClientRoute,
     pub(crate) connect: Connect,
     /// The bytes that the client has sent after its CONNECT.
     pub(crate) bytes: Vec<u8>,
@@ -59,6 +62,12 @@ pub(crate) struct CompletedConnect {
 }
 
 impl CompletedConnect {
+    /// Returns the key of the client's device, or `None` if the client has no will.
+    pub(crate) fn device(&self) -> Option<DeviceKey> {
+        let user = self.connect.login.as_ref().map_or("", |login| &login.user);
+        Some(self.connect.will.as_ref()?.device(self.peer.ip(), user))
+    }
+
     /// Whether the client may have abandoned this connection: it is closed, or has waited a second for its
     /// CONNACK.
     pub(crate) fn may_be_given_up(&self, now: Instant) -> bool {
@@ -83,10 +92,12 @@ impl PendingConnects {
         connection: ConnectionNumber,
         peer: SocketAddr,
         reached: FirstContactTime,
+        route: ClientRoute,
     ) {
         let stage = ConnectStage::Incomplete {
             peer,
             reached,
+            route,
             is_encrypted: false,
             foreign_origin: None,
             bytes: Vec::new(),
@@ -113,11 +124,17 @@ impl PendingConnects {
         received: &[u8],
         context: &mut ListenerContext<'_>,
     ) {
-        let (peer, reached, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
+        let (peer, reached, route, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
             None | Some(ConnectStage::Replaced(_)) => return,
-            Some(ConnectStage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
-                (*peer, *reached, *is_encrypted, foreign_origin, bytes)
-            }
+            Some(ConnectStage::Incomplete {
+                peer,
+                reached,
+                route,
+                is_encrypted,
+                foreign_origin,
+                bytes,
+                ..
+            }) => (*peer, *reached, *route, *is_encrypted, foreign_origin, bytes),
             Some(ConnectStage::Complete { arrival, .. }) => {
                 arrival.bytes.extend_from_slice(received);
                 if arrival.bytes.len() > CONNECT_BYTES_MAX && !std::mem::replace(&mut arrival.is_paused, true)
@@ -164,6 +181,7 @@ impl PendingConnects {
             connection,
             peer,
             reached,
+            route,
             connect,
             bytes,
             is_encrypted,

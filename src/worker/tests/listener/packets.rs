@@ -20,8 +20,9 @@ pub(super) struct Hello<'a> {
     pub(super) is_clean: bool,
     pub(super) keep_alive: u16,
     pub(super) properties: &'a [u8],
-    /// The topic of a will with the payload `gone`, and its properties.
+    /// The topic of a will, and its properties.
     pub(super) will: Option<(&'a str, &'a [u8])>,
+    pub(super) will_payload: &'a str,
     /// The will's flags, as those of a PUBLISH.
     pub(super) will_flags: u8,
     pub(super) login: Option<(&'a str, &'a str)>,
@@ -35,6 +36,7 @@ pub(super) const fn clean(id: &str) -> Hello<'_> {
         keep_alive: 0,
         properties: &[],
         will: None,
+        will_payload: "gone",
         will_flags: 0,
         login: None,
     }
@@ -63,7 +65,8 @@ impl Hello<'_> {
             self.keep_alive.to_be_bytes().to_vec(),
             properties(self.properties),
         ];
-        let will = self.will.map(|(topic, own)| [properties(own), text(topic), text("gone")].concat());
+        let will =
+            self.will.map(|(topic, own)| [properties(own), text(topic), text(self.will_payload)].concat());
         let login = self.login.map(|(user, password)| [text(user), text(password)].concat());
         packet(0x10, &[&head.concat(), &text(self.id), &will.unwrap_or_default(), &login.unwrap_or_default()])
     }

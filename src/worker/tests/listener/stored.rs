@@ -60,7 +60,7 @@ fn a_session_with_a_will_is_stored_as_connected_so_that_an_older_version_writes_
     rig.crash();
     let (_, value) = stored(&mut rig, KeyKind::Client).pop().unwrap();
     let mut fields = minicbor::Decoder::new(&value);
-    assert_eq!(fields.array().unwrap(), Some(10));
+    assert_eq!(fields.array().unwrap(), Some(12));
     for _ in 0..3 {
         fields.skip().unwrap();
     }
@@ -73,6 +73,14 @@ fn a_session_with_a_will_is_stored_as_connected_so_that_an_older_version_writes_
         fields.skip().unwrap();
     }
     assert_eq!(fields.datatype().unwrap(), minicbor::data::Type::Array, "the will is the eighth field");
+    for _ in 0..4 {
+        fields.skip().unwrap();
+    }
+    assert_eq!(
+        fields.u64().unwrap(),
+        0xb297_a195_6542_9fff,
+        "later versions must compute this device key too"
+    );
 }
 
 #[test]

@@ -68,6 +68,7 @@ fn the_will_of_an_old_client_id_does_not_overwrite_the_new_ones_online() {
     let mut rig = Rig::new();
     online(&mut rig, clean("mqttjs_1"));
     power_cut(&mut rig);
+    // The rig gives each connection another IP address, so only the record shows that the device is back.
     online(&mut rig, clean("mqttjs_2"));
     let watcher = rig.subscriber(clean("ha"), "lwt", 0);
     rig.wait(120_000);

@@ -85,7 +85,7 @@ fn a_client_waits_for_a_leader_and_its_bytes_pass_both_ways_to_their_end() {
     follower.follow(1, address);
     let (mut passed, line) = passed(&leader);
     let ports = (client.local_addr().unwrap().port(), follower.address.port());
-    let (addresses, waited_ms) = line.strip_suffix("\r\n").unwrap().rsplit_once(' ').unwrap();
+    let (addresses, waited_ms) = line.split_once(" run=").unwrap().0.rsplit_once(' ').unwrap();
     assert_eq!(addresses, format!("PROXY TCP4 127.0.0.1 127.0.0.1 {} {}", ports.0, ports.1));
     assert!(waited_ms.parse::<u32>().is_ok(), "{line}");
     let sent: Vec<u8> = (0..=u8::MAX).cycle().take(5 * CHUNK_BYTES + 1).collect();
@@ -111,7 +111,7 @@ fn the_time_in_the_kernels_queue_counts_although_the_client_has_sent_and_closed_
     drop(client);
     follower.follow(1, address);
     let (_, line) = passed(&leader);
-    let waited_ms: u128 = line.trim_end().rsplit(' ').next().unwrap().parse().unwrap();
+    let waited_ms: u128 = line.split(' ').nth(6).unwrap().parse().unwrap();
     assert!((170..begin.elapsed().as_millis() + 30).contains(&waited_ms), "{line}");
 }
 
@@ -157,6 +157,42 @@ fn a_new_term_closes_what_was_passed_and_so_does_a_long_time_without_a_leader() 
 }
 
 #[test]
+fn the_number_of_a_run_is_new_for_each_follower_and_after_it_has_dropped_its_clients() {
+    let (leader, address) = leader();
+    let connect = |follower: &Follower| {
+        follower.follow(1, address);
+        let client = follower.client();
+        let (passed, line) = passed(&leader);
+        (client, passed, line.split_once(" run=").unwrap().1.to_owned())
+    };
+    let one = Follower::start(8);
+    let other = Follower::start(8);
+    let (client, _silent, run) = connect(&one);
+    assert_eq!(connect(&one).2, run);
+    assert_ne!(connect(&other).2, run);
+
+    one.relay.set_routes(ListenerRoutes::default());
+    assert!(is_closed(client));
+    assert_ne!(connect(&one).2, run);
+}
+
+#[test]
+fn the_proxy_line_begins_as_that_of_0_1_4_and_a_follower_of_that_version_is_known_by_its_address() {
+    let relay = RelayState::new(Arc::default());
+    relay.set_routes(ListenerRoutes { linked: vec![HERE], ..ListenerRoutes::default() });
+    let [client, own] = ["192.0.2.7:50000", "192.0.2.1:1883"].map(|address| address.parse().unwrap());
+    for (older, transport) in [
+        ("PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7", Transport::Plain),
+        ("PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7 tls", Transport::Tls),
+    ] {
+        let line = proxy_line(client, own, embassy_time::Duration::from_millis(7), transport, 9);
+        assert_eq!(line, format!("{older} run=9\r\n"));
+        let read = relay.client_of(HERE, format!("{older}\r\n").as_bytes()).unwrap();
+        assert_eq!((read.route, read.transport), (ClientRoute::OlderStandby(HERE), transport));
+    }
+}
+
+#[test]
 fn a_silent_connection_gives_its_place_to_a_new_client() {
     let follower = Follower::start(1);
     let (leader, address) = leader();
@@ -187,9 +223,10 @@ fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
     ] {
         let client = client.parse().unwrap();
         let waited = embassy_time::Duration::from_secs(7);
-        let line = proxy_line(client, own.parse().unwrap(), waited, transport);
+        let line = proxy_line(client, own.parse().unwrap(), waited, transport, u64::MAX);
+        let route = ClientRoute::Standby(u64::MAX);
         let bytes = format!("{line}\x10\n").into_bytes();
-        let expected = ProxyLine { peer: client, waited: Some(waited), transport, length: line.len() };
+        let expected = ProxyLine { peer: client, waited: Some(waited), transport, route, length: line.len() };
         assert_eq!(relay.client_of(HERE, &bytes), Some(expected));
         assert_eq!(relay.client_of(client.ip(), &bytes), None);
         assert!((0..line.len()).all(|length| relay.client_of(HERE, &bytes[..length]).is_none()));

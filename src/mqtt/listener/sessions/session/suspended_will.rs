@@ -1,0 +1,52 @@
+//! Sets the will of a session aside, because its device seems to have connected again under another client
+//! id. `server::returning_devices` has the rule.
+
+use embassy_time::{Duration, Instant};
+
+use super::Session;
+use crate::listener::context::ListenerContext;
+use crate::listener::io::ClientRoute;
+use crate::listener::records::will::Will;
+
+/// A will that is neither stored nor published. It ends with its connection, unless that proves to be alive.
+#[derive(Debug)]
+pub(super) struct SuspendedWill {
+    pub(super) will: Box<Will>,
+    /// When the first bytes arrived after the suspension.
+    heard_at: Option<Instant>,
+}
+
+impl Session {
+    /// Whether a board has probably lost this session's connection, given that its device has returned on
+    /// `route`.
+    pub(crate) fn is_lost_by_board(&self, route: Option<ClientRoute>, now: Instant) -> bool {
+        self.route != route || self.connection.as_ref().is_some_and(|connection| connection.may_return(now))
+    }
+
+    /// Removes the will. An open connection can get it back by sending on.
+    pub(crate) fn suspend_will(&mut self, context: &mut ListenerContext<'_>) {
+        let Some(will) = self.will.take() else { return };
+        if self.connection.is_some() {
+            self.suspended_will = Some(Box::new(SuspendedWill { will, heard_at: None }));
+        }
+        self.store(context);
+    }
+
+    /// Passes bytes to the connection. Restores a suspended will if they show that its client is alive.
+    pub(crate) fn on_received(&mut self, bytes: &[u8], context: &mut ListenerContext<'_>) {
+        let now = context.now;
+        let Some(connection) = &mut self.connection else { return };
+        connection.on_received(now, bytes);
+
+        let Some(suspended) = &mut self.suspended_will else { return };
+        let first_heard_at = *suspended.heard_at.get_or_insert(now);
+        if now >= first_heard_at + ALIVE_TIME_MIN {
+            self.will = self.suspended_will.take().map(|suspended| suspended.will);
+            self.store(context);
+        }
+    }
+}
+
+/// How long a connection must go on sending to get its will back. A single burst proves nothing, because a
+/// standby that wakes up passes on old bytes. Those fit into the kernel's buffers, and arrive much faster.
+const ALIVE_TIME_MIN: Duration = Duration::from_secs(5);
