@@ -113,7 +113,8 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
             "Check the storage with `fogfun doctor`. The node retries automatically."
         }
         AlarmKind::ClientQueueFull => {
-            "Check why the client is absent or slow. For a persistent session, `queueBytesMax` can be raised."
+            "Check why the client is absent or slow. For a persistent session, `queueBytesMax` can be raised. \
+             If the client speaks MQTT 3.1.1 and acknowledges in batches, raise `inFlightMax`."
         }
         AlarmKind::SiteRemoved => {
             "The records that were queued for the site are lost. If the site still exists, add its user with \

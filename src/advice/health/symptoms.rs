@@ -116,7 +116,8 @@ fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
         QueueKind::Subscriber => (
             AlarmKind::ResultsLate,
             "The client is connected, but reads or acknowledges too slowly. Restart it, or subscribe it to \
-             fewer topics. A full queue loses its oldest messages.",
+             fewer topics. A full queue loses its oldest messages. If it has a persistent session with MQTT \
+             3.1.1 and acknowledges in batches, as Telegraf does, raise the listener's `inFlightMax` instead.",
         ),
     };
 

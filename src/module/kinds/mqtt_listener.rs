@@ -51,6 +51,9 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, errors: &mut ErrorCo
             .unwrap_or(default.connections_max),
         queue_bytes_max: mqtt_sessions::queue_bytes_max(&mut fields, errors)
             .unwrap_or(default.queue_bytes_max),
+        in_flight_max: fields
+            .number("inFlightMax", 1, ListenerConfig::WINDOW_MAX, errors)
+            .unwrap_or(default.in_flight_max),
         ..default
     };
     fields.finish(errors);

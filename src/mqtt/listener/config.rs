@@ -36,6 +36,9 @@ pub struct ListenerConfig {
     pub packet_bytes_max: usize,
     /// Bytes of storage for the queue of one persistent session.
     pub queue_bytes_max: u64,
+    /// How many records may be in flight to a persistent session before MQTT 5, whose client cannot state a
+    /// Receive Maximum. The default is small, as at Mosquitto, because a reconnect repeats them all.
+    pub in_flight_max: u16,
     /// How many unacknowledged QoS 1 and 2 records one client may have sent (MQTT 5 Receive Maximum).
     pub receive_maximum: u16,
     /// Bytes of memory for connections, sessions and queues. This budget is separate from those of the
@@ -87,6 +90,9 @@ impl TlsConfig {
 }
 
 impl ListenerConfig {
+    /// The most records in flight to one client, whatever its Receive Maximum is. Each takes 16 bytes.
+    pub const WINDOW_MAX: u16 = 1_024;
+
     pub fn has_plain_port(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| tls.port != self.port)
     }
@@ -168,6 +174,7 @@ impl Default for ListenerConfig {
             connections_max: CONNECTIONS_DEFAULT,
             packet_bytes_max: PACKET_BYTES_DEFAULT,
             queue_bytes_max: 16 * 1024 * 1024,
+            in_flight_max: 20,
             receive_maximum: 1_000,
             memory_bytes: 13 * 1024 * 1024,
             stored_bytes_max: 4 << 30,

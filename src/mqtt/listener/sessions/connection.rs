@@ -96,7 +96,7 @@ impl Connection {
             arrival;
         Self {
             peer,
-            writer: PacketWriter::new(connection, &connect),
+            writer: PacketWriter::new(connection, &connect, config),
             lateness: DeliveryDelay::default(),
             is_bridge: connect.is_bridge,
             is_resumed: false,

@@ -28,10 +28,11 @@ use super::unnumbered_records::Qos0Queue;
 use crate::codec::cursor::{ProtocolVersion, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
+use crate::listener::config::ListenerConfig;
 use crate::listener::context::{LAZILY, ListenerContext, SOON};
 use crate::listener::records::topic_hash::WaitingTopics;
 use crate::listener::storage_format::{PAGE_BYTES, StoredDelivery, number_of, queued_key, session_prefix};
-use crate::listener::wire::writer::{PacketWriter, PendingAck, WINDOW_MAX};
+use crate::listener::wire::writer::{PacketWriter, PendingAck};
 
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryQueue {
@@ -192,7 +193,7 @@ impl DeliveryQueue {
         context: &mut ListenerContext<'_>,
     ) -> u64 {
         let acknowledged = self.acknowledged;
-        let needed = self.first_unsent() + WINDOW_MAX as u64;
+        let needed = self.first_unsent() + u64::from(ListenerConfig::WINDOW_MAX);
         // Free a window slot only before MQTT 5. An MQTT 5 client sets its own Receive Maximum, which the
         // listener must not exceed.
         let needs_window = writer.version != ProtocolVersion::V5 && self.flights.len() >= writer.window;

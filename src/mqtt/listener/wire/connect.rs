@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::codec::cursor::{DisconnectReason, FixedHeader, ProtocolVersion, code, refuse};
 use crate::codec::fields::kind;
 use crate::codec::reader::{ConnectFields, WillFields};
+use crate::listener::config::ListenerConfig;
 use crate::listener::io::LoginCredentials;
 use crate::listener::records::record::{Record, RecordFields};
 use crate::listener::records::will::Will;
@@ -23,7 +24,7 @@ pub(crate) struct Connect {
     pub(crate) keep_alive_s: u16,
     /// How long the client wants its session kept after the connection.
     pub(crate) expiry_s: u32,
-    pub(crate) receive_maximum: u16,
+    receive_maximum: Option<u16>,
     pub(crate) packet_bytes_max: u32,
     pub(crate) will: Option<Will>,
     pub(crate) login: Option<LoginCredentials>,
@@ -57,6 +58,14 @@ impl Connect {
         Ok(Some((Self::from_fields(fields, *version)?, header.end)))
     }
 
+    /// Returns how many records may be in flight to this client.
+    pub(crate) fn window(&self, config: &ListenerConfig) -> u16 {
+        // A clean session repeats no record after a reconnect, so it needs no small window.
+        let is_configured = self.version != ProtocolVersion::V5 && !self.is_clean_start;
+        let wanted = if is_configured { Some(config.in_flight_max) } else { self.receive_maximum };
+        wanted.unwrap_or(u16::MAX).min(ListenerConfig::WINDOW_MAX)
+    }
+
     /// Builds a `Connect` from the parsed fields, or refuses it if it breaks one of the listener's own
     /// limits.
     fn from_fields(fields: ConnectFields<'_>, version: ProtocolVersion) -> Result<Self, DisconnectReason> {
@@ -73,7 +82,6 @@ impl Connect {
         let is_v5 = version == ProtocolVersion::V5;
         let expiry_s = properties.expiry_s;
         let packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
-        let default_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
 
         if client_id.len() > CLIENT_ID_BYTES_MAX {
             return refuse(code::CLIENT_ID_INVALID, "a client id of more than 255 bytes");
@@ -90,7 +98,7 @@ impl Connect {
             is_clean_start,
             keep_alive_s,
             expiry_s,
-            receive_maximum: properties.receive_maximum.unwrap_or(default_maximum),
+            receive_maximum: properties.receive_maximum,
             packet_bytes_max,
             will: will.map(|will| will_of(will, keep_alive_s)),
             // Some clients send an empty name if they have no login.
@@ -124,6 +132,3 @@ fn connack_bytes_max(client_id: &str, expiry_s: u32) -> usize {
 const TLS_HANDSHAKE: u8 = 0x16;
 /// The largest CONNECT, in bytes (chosen: a will is short).
 pub(super) const CONNECT_BYTES_MAX: usize = 16 * 1024;
-/// How many records may be in flight to a persistent session before MQTT 5, as at Mosquitto. It is small
-/// because a reconnect repeats them all. A clean session repeats none, so it has no such limit.
-const RECEIVE_MAXIMUM_V311: u16 = 20;

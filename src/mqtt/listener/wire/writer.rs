@@ -92,12 +92,12 @@ pub(crate) struct SubscriberFields<'a> {
 }
 
 impl PacketWriter {
-    pub(crate) fn new(connection: ConnectionNumber, connect: &Connect) -> Self {
+    pub(crate) fn new(connection: ConnectionNumber, connect: &Connect, config: &ListenerConfig) -> Self {
         Self {
             connection,
             version: connect.version,
             leaves_socket: false,
-            window: usize::from(connect.receive_maximum).min(WINDOW_MAX),
+            window: connect.window(config).into(),
             packet_bytes_max: connect.packet_bytes_max as usize,
             answers: VecDeque::new(),
             answer_bytes: 0,
@@ -373,5 +373,3 @@ fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {
 /// After transmitting this many bytes, the listener sends the client no more records until the socket has
 /// accepted them (chosen: about what a client reads at once).
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 16 * 1024;
-/// The most records in flight to one client, whatever its Receive Maximum is. Each takes 16 bytes.
-pub(crate) const WINDOW_MAX: usize = 1_024;

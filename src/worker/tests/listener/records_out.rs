@@ -416,6 +416,26 @@ fn a_subscriber_that_skips_one_acknowledgement_keeps_getting_records() {
 }
 
 #[test]
+fn in_flight_max_is_the_window_only_of_persistent_sessions_before_mqtt_5() {
+    for (spec, window) in [("port: 1883", 20), ("inFlightMax: 1", 1), ("inFlightMax: 50", 50)] {
+        let yaml = format!("{MODULE}---\nkind: fogfun.mqtt.v1/listener\nspec: {{{spec}}}\n");
+        let mut rig = Rig::with_settings(1, limits(), &yaml, |_| ());
+        let logger = rig.subscriber(persistent("logger"), "t", 1);
+        let old = rig.subscriber(Hello { level: 3, ..persistent("old") }, "t", 1);
+        let display = rig.subscriber(clean("display"), "t", 1);
+        let modern = rig.connect(persistent("modern").v5());
+        rig.send(modern, subscribe_5(&[], &[("t", 1)]));
+        assert_eq!(rig.hears(modern), ["SUBACK [1]"]);
+
+        for _ in 0..60 {
+            rig.publish("t", "x", 0);
+        }
+        let in_flight = [logger, old, display, modern].map(|client| rig.hears(client).len());
+        assert_eq!(in_flight, [window, window, 60, 60], "{spec}");
+    }
+}
+
+#[test]
 fn skipped_acknowledgements_do_not_fill_the_window() {
     let mut rig = Rig::new();
     let client = rig.subscriber(persistent("s"), "t", 1);

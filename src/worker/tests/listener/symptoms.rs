@@ -51,6 +51,27 @@ fn a_client_that_vanishes_is_not_behind_while_its_keep_alive_runs_out() {
     assert!(queues.iter().any(|queue| queue.age_ms >= 100_000 && !queue.is_behind), "{queues:?}");
 }
 
+#[test]
+fn a_logger_that_acknowledges_in_batches_is_told_the_key_with_which_it_keeps_up() {
+    for (in_flight_max, is_behind) in [(20, true), (100, false)] {
+        let mut rig = Rig::with(|config| config.in_flight_max = in_flight_max);
+        let logger = rig.subscriber(persistent("logger"), "news", 1);
+        let meter = rig.connect(clean("meter"));
+        let mut acknowledged = 0;
+        for _ in 0..30 {
+            rig.send(meter, publish(QOS_1, 1, "news", "7.5").repeat(50));
+            rig.wait(10_000);
+            let batch = acknowledged + 1..=acknowledged + u16::try_from(rig.heard(logger).len()).unwrap();
+            acknowledged = *batch.end();
+            rig.send(logger, batch.flat_map(|id| ack(PUBACK, id)).collect::<Vec<_>>());
+        }
+
+        let problems = fogfun_advice::health::judge(&status_of(&mut rig.bench), 0).problems;
+        let names_key = problems.iter().any(|problem| problem.advice.contains("`inFlightMax`"));
+        assert_eq!((names_key, acknowledged < 1_500), (is_behind, is_behind), "{problems:?}");
+    }
+}
+
 pub(in crate::tests) fn forbidden_topic() -> Gate {
     let mut rig = guarded();
     let client = rig.connect(login("lamp"));
