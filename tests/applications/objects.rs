@@ -2,8 +2,12 @@
 //!
 //! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
 
+use std::io::Write as _;
+use std::path::PathBuf;
+
 use fogfun::jiff::Timestamp;
 use fogfun::jiff::civil::Date;
+use fogfun::objects::Delivery;
 use fogfun::objects::prelude::*;
 use fogfun::{Context, Module, PersistedValue, TypeName};
 use serde::{Deserialize, Serialize};
@@ -19,6 +23,7 @@ fn main() -> std::process::ExitCode {
         Ok("gate") => App::new("city").with::<Gate>(),
         Ok("pump") => App::new("plant").zone("Europe/Berlin").port(port()).with::<Pump>(),
         Ok("sensor") => App::new("home").with::<Sensor>(),
+        Ok("till") => App::new("shop").port(port()).with::<Till>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
@@ -318,6 +323,37 @@ impl Pump {
         self.litres += 10;
         Ok(text)
     }
+}
+
+#[derive(Default, State)]
+struct Till {}
+
+#[function("shop/till")]
+impl Till {
+    #[egress(batch = 50)]
+    const BOOKS: Output<i64> = Output::to("shop/books", append);
+
+    #[on_request]
+    fn sell(&self, cx: &mut Cx<Self>, cents: i64) {
+        cx.publish(Self::BOOKS, cents);
+    }
+}
+
+/// Appends the sales to a file in `FOLDER`, and then blocks while that folder has a file `hang`.
+fn append(sales: Vec<Delivery<i64>>) -> Result {
+    if sales.iter().any(|sale| sale.value < 0) {
+        return reject("there are no refunds");
+    }
+    let folder = PathBuf::from(std::env::var("FOLDER").context("FOLDER")?);
+    let mut file = std::fs::File::options().append(true).open(folder.join("sales.csv"))?;
+    for Delivery { key, id, value, .. } in sales {
+        file.write_all(format!("{key},{id},{value}\n").as_bytes())?;
+    }
+
+    while folder.join("hang").exists() {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
 }
 
 #[derive(Default, State)]

@@ -6,6 +6,7 @@ mod classes;
 mod clocks;
 mod cores;
 mod debug_log;
+mod deliveries;
 mod demo;
 mod dev;
 mod endpoints;

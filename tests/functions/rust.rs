@@ -2,6 +2,7 @@
 
 mod crates;
 mod daily_timer;
+mod deliveries;
 mod edits;
 mod inputs;
 mod nodes;
