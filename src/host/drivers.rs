@@ -17,7 +17,5 @@ pub const DRIVERS: &[DriverFactory] = &[
     DriverFactory { start: crate::http::ingress::start, examine: None },
     #[cfg(feature = "http")]
     DriverFactory { start: crate::http::egress::start, examine: Some(crate::http::egress::examine) },
-    #[cfg(feature = "http")]
-    DriverFactory { start: crate::http::function_egress::start, examine: None },
     DriverFactory { start: crate::dry_run::start, examine: None },
 ];

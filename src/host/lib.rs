@@ -33,6 +33,8 @@ pub mod dev;
 pub mod drivers;
 pub mod dry_run;
 pub mod event;
+#[cfg(feature = "http")]
+mod function_egress;
 pub mod hardware;
 pub mod http;
 pub mod node;

@@ -22,7 +22,6 @@ use smol::LocalExecutor;
 
 use super::reactor::Reactor;
 use crate::event::ShellEvent;
-use crate::programs::ProgramRunner;
 
 /// What a driver is created with.
 pub struct DriverContext<'a> {
@@ -34,7 +33,6 @@ pub struct DriverContext<'a> {
     /// Runs the driver's tasks.
     pub executor: &'a Rc<LocalExecutor<'static>>,
     pub inbox: &'a Arc<Inbox<ShellEvent>>,
-    pub programs: &'a Rc<ProgramRunner>,
     /// The HTTP ports that this board already opened while it was a follower, each with its address from the
     /// module.
     pub http_ports: &'a [(SocketAddr, TcpListener)],

@@ -9,7 +9,5 @@
 pub mod client;
 #[cfg(feature = "http")]
 pub mod egress;
-#[cfg(feature = "http")]
-pub mod function_egress;
 pub mod ingress;
 pub mod server;

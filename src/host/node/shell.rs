@@ -226,12 +226,14 @@ impl Shell {
             boot: config.boot,
             executor: &executor,
             inbox,
-            programs: &programs,
             http_ports,
         };
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
-        let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
+        let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener);
+        #[cfg(feature = "http")]
+        let drivers = drivers.chain([crate::function_egress::start(&node, &programs)]);
+        let drivers = drivers.collect();
 
         let start = StartProgress::new(application);
         let has_session = application.connectors().iter().map(|config| config.has_session()).collect();

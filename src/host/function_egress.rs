@@ -31,11 +31,11 @@ use crate::dev::is_under_dev;
 use crate::event::ShellEvent;
 use crate::programs::ProgramRunner;
 
-pub fn start(node: &DriverContext<'_>) -> Box<dyn ConnectorDriver> {
+pub(crate) fn start(node: &DriverContext<'_>, programs: &Rc<ProgramRunner>) -> Box<dyn ConnectorDriver> {
     Box::new(FunctionEgressDriver {
         egresses: node.application.connectors_of_kind(),
         application: Arc::clone(node.application),
-        programs: Rc::clone(node.programs),
+        programs: Rc::clone(programs),
         executor: Rc::clone(node.executor),
         inbox: Arc::clone(node.inbox),
         is_started: false,
