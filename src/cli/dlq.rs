@@ -157,7 +157,7 @@ pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
 
 fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
     if ask::count(data, &AdminRequest::DeadLetterAdd { egress: egress.to_owned() })? == 0 {
-        let text = format!("not found: no result of `{egress}` is known to cause a failure");
+        let text = format!("not found: no result of `{egress}` is failing");
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
