@@ -5,6 +5,7 @@
 //! until that is done.
 
 use std::any::Any;
+use std::cmp::Reverse;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::state::key::KeyKind;
 use fogfun_core::state::value::to_cbor;
+use fogfun_core::value::suggest;
 
 use crate::config::{RetainedPolicy, Role, SessionConfig, Subscription};
 use crate::home_assistant::{BIRTH, birth_topics};
@@ -165,14 +167,15 @@ impl SubscribedConnectors {
         self.closed.is_empty()
     }
 
-    /// Returns the ingress topic that differs from `topic` in the fewest levels, as a hint for `status`.
+    /// Returns the ingress topic that differs from `topic` in the fewest levels, as a hint for `status`. Of
+    /// several, it prefers one whose differing levels are spelt similarly.
     pub(crate) fn nearest(&self, topic: &str) -> Option<&str> {
         let distance = |it: &&Subscription| {
             let own = it.pattern.filter.split('/');
             let other = topic.split('/');
-            let equal =
-                own.clone().zip(other.clone()).filter(|(own, other)| own == other || *own == "+").count();
-            own.count().max(other.count()) - equal
+            let differing = own.clone().zip(other.clone()).filter(|(own, other)| own != other && *own != "+");
+            let misspelt = differing.clone().filter(|(own, other)| suggest::nearest(other, [*own]).is_some());
+            (differing.count() + own.count().abs_diff(other.count()), Reverse(misspelt.count()))
         };
         let all = self.ingresses.iter().flat_map(|(_, config)| config.subscriptions());
         all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())

@@ -67,6 +67,15 @@ fn a_new_connection_inherits_no_acknowledgements() {
 }
 
 #[test]
+fn the_nearest_topic_is_the_one_that_was_misspelt() {
+    let mut rig = Rig::new();
+    for (topic, nearest) in [("numbr/a", "number/{id}"), ("im/a", "in/{id}"), ("number/a/b", "number/{id}")] {
+        rig.publish(topic, "1", 0);
+        assert_eq!(rig.status().nearest_topic.as_deref(), Some(nearest));
+    }
+}
+
+#[test]
 fn a_refusal_keeps_its_place_among_the_acknowledgements() {
     let mut rig = Rig::new();
     let client = rig.connect(clean("a").v5());
