@@ -51,6 +51,10 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             .retain(|call| function_type.as_ref().is_none_or(|wanted| *wanted == call.function_type));
         truncate(&mut history, max);
         if json {
+            // The mark only serves the text. The JSON lists each write with both of its values.
+            for change in history.calls.iter_mut().flat_map(|call| &mut call.changes) {
+                change.is_unchanged = false;
+            }
             print(&to_line(&AdminReply::Why(history)));
             return Ok(Exit::Done);
         }

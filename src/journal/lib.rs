@@ -17,6 +17,7 @@ fogfun_core::tiny_limits_in_tests!();
 
 mod block;
 mod budget;
+mod changes;
 mod clock;
 pub mod excerpt;
 mod expiries;
@@ -27,6 +28,7 @@ pub mod recording;
 mod search;
 mod series;
 mod shown_call;
+mod steps;
 mod timeline;
 mod writer;
 

@@ -11,11 +11,13 @@ use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
+use super::changes::changes_state;
 use super::expiries::ExpirySearch;
 use super::files::JournalFile;
 use super::gaps::GapCollector;
 use super::series::ChartBuilder;
 use super::shown_call::{CallFormatter, has_text, searched};
+use super::steps::StepsBuilder;
 use super::timeline::{ContinuousSection, IN_MEMORY, QueriedTimeRanges, SectionIndex};
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
@@ -34,10 +36,11 @@ pub(super) struct Search {
     found: IdCalls,
     shown: CallFormatter,
     chart: Option<ChartBuilder>,
+    steps: Option<StepsBuilder>,
     gaps: GapCollector,
     /// The expired states. Only a search for a single address collects them.
     expiries: Option<ExpirySearch>,
-    /// The time, on the node's monotonic clock, of the newest call that did not fit into the reply.
+    /// The time, on the node's monotonic clock, of the call at which the reply's list has ended.
     left_out_ms: Option<u64>,
     /// The messages whose sending call the search is still looking for, the newest first.
     clues: Vec<UntracedMessage>,
@@ -72,9 +75,11 @@ impl Search {
         let span_ms = until_ms.saturating_sub(query.since_unix_ms.unwrap_or(until_ms));
         // A query for a single call is a poll for new calls. It does not look for expired states, because
         // that would require reading back to the id's previous call.
-        let is_poll = query.calls_max == Some(1);
+        let is_poll = query.calls_max == Some(1) && query.last_change_of.is_none();
+        let has_charts = query.has_series && id.is_some();
         Self {
-            chart: (query.has_series && id.is_some()).then(|| ChartBuilder::new(span_ms)),
+            chart: has_charts.then(|| ChartBuilder::new(span_ms)),
+            steps: has_charts.then(|| StepsBuilder::new(span_ms, query.stepped_states.clone())),
             shown: CallFormatter { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
                 .then(|| ExpirySearch::new(found.now_ms)),
@@ -165,6 +170,7 @@ impl Search {
         found.since_ms =
             since_unix_ms.map(|since| found.now_ms.saturating_sub(now_unix_ms.saturating_sub(since)));
         found.series = chart.map(ChartBuilder::finish).unwrap_or_default();
+        found.steps = self.steps.map(StepsBuilder::finish).unwrap_or_default();
         found.gaps = gaps.found;
         let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
         for expiry in expiries.map(|it| it.found).unwrap_or_default() {
@@ -174,6 +180,7 @@ impl Search {
                 && left_out_ms.is_none_or(|left_out_ms| expiry.runtime_ms > left_out_ms)
                 && query.until_runtime_ms.is_none_or(|until_ms| expiry.runtime_ms <= until_ms)
                 && query.text.as_ref().is_none_or(has_text)
+                && query.last_change_of.as_ref().is_none_or(|name| *name == expiry.state.name)
             {
                 found.expired.push(shown.expiry(expiry));
             }
@@ -309,18 +316,35 @@ impl Search {
         if let Some(chart) = &mut self.chart {
             chart.add(entry.unix_ms, call);
         }
-        if self.found.has_more || self.query.text.as_ref().is_some_and(|text| !has_text(call, text)) {
+        if let Some(steps) = &mut self.steps {
+            steps.add(entry.unix_ms, call);
+        }
+        if self.found.has_more || !self.matches(call) {
             return None;
         }
+
         let position = self.found.calls.len();
         let calls_max = self.query.calls_max.unwrap_or(CallQuery::CALLS_BY_DEFAULT).min(CALLS_MAX);
         if position >= calls_max as usize || self.shown.bytes > VALUE_BYTES_MAX {
-            self.found.has_more = true;
-            self.left_out_ms = Some(entry.runtime_ms());
+            self.end_list_at(entry);
             return None;
         }
         self.found.calls.push(self.shown.call(entry, call)?);
+        if self.query.last_change_of.is_some() {
+            self.end_list_at(entry);
+        }
         Some(position)
+    }
+
+    fn matches(&self, call: &RecordedCall) -> bool {
+        self.query.last_change_of.as_ref().is_none_or(|name| changes_state(call, name))
+            && self.query.text.as_ref().is_none_or(|text| has_text(call, text))
+    }
+
+    /// Lists no call, gap or expiry that is older than `entry`.
+    fn end_list_at(&mut self, entry: &JournalEntry) {
+        self.found.has_more = true;
+        self.left_out_ms = Some(entry.runtime_ms());
     }
 
     /// If this call sent a message whose origin the search is looking for, lists it as a cause of the found

@@ -6,7 +6,7 @@ use fogfun_core::journal::{RecordedCall, RecordedEffect};
 
 use super::shown_call::text_of;
 
-const SERIES_MAX: usize = 8;
+pub(super) const SERIES_MAX: usize = 8;
 const STEPS_PER_SPAN: u64 = 200;
 /// The most time steps per state in a chart. A query without a time span needs this limit, because each of
 /// its steps is only a millisecond.
@@ -28,9 +28,14 @@ struct ChartBucket {
     last: Sample,
 }
 
+/// The duration of one time bucket in a chart of `span_ms`.
+pub(super) fn bucket_ms(span_ms: u64) -> u64 {
+    (span_ms / STEPS_PER_SPAN).max(1)
+}
+
 impl ChartBuilder {
     pub(super) fn new(span_ms: u64) -> Self {
-        Self { step_ms: (span_ms / STEPS_PER_SPAN).max(1), states: Vec::new() }
+        Self { step_ms: bucket_ms(span_ms), states: Vec::new() }
     }
 
     /// Adds the numeric values that a call wrote to the chart. Calls must be passed from the newest to the

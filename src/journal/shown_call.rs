@@ -17,6 +17,7 @@ use fogfun_core::value::message::METHOD;
 use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, TypedValue};
 
+use super::changes::{is_change, is_same};
 use super::expiries::StateExpiry;
 use super::fields;
 
@@ -88,6 +89,7 @@ impl CallFormatter {
             RecordedEffect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
                 let subkey =
                     subkey.as_ref().map(|subkey| BASE64_STANDARD.encode(&subkey[..])).unwrap_or_default();
+                let is_unchanged = is_same(before.as_ref(), after.as_ref());
                 let fields = changed_fields(before.as_ref(), after.as_ref());
                 self.bytes += fields.iter().map(field_bytes).sum::<usize>();
                 let [before, after] =
@@ -99,10 +101,16 @@ impl CallFormatter {
                         // The call changed this state again. Each change is recorded against the value before
                         // the call, so the latest list of changed fields replaces the earlier one.
                         known.fields = fields;
+                        known.is_unchanged = is_unchanged;
                     }
-                    None => {
-                        shown.changes.push(ChangeEntry { name: name.clone(), subkey, before, after, fields })
-                    }
+                    None => shown.changes.push(ChangeEntry {
+                        name: name.clone(),
+                        subkey,
+                        before,
+                        after,
+                        fields,
+                        is_unchanged,
+                    }),
                 }
             }
             // The answer to an operator's request is shown only if it is a refusal.
@@ -194,7 +202,7 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
         is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
     };
 
-    let is_in_effect = |effect: &RecordedEffect| match effect {
+    let is_in_effect = |(position, effect): (usize, &RecordedEffect)| match effect {
         RecordedEffect::State { name, before, after, .. } => {
             let is_in_field = |FieldChange { path, before, after }: &FieldChange| {
                 is_in_change(&format!("{name}{path}"), before.as_deref(), after.as_deref())
@@ -202,9 +210,10 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
             let texts =
                 [before, after].map(|state| state.as_ref().map(|it| text_of(&it.typename, &it.value)));
             // Parsing both values as JSON is slow, so compare fields only if the text has a path or an arrow.
-            is_in_change(name, texts[0].as_deref(), texts[1].as_deref())
+            let is_found = is_in_change(name, texts[0].as_deref(), texts[1].as_deref())
                 || wanted.contains(['.', '[', '→'])
-                    && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field)
+                    && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field);
+            is_found && is_change(call, position)
         }
         RecordedEffect::Send(sent) => is_in_value(&sent.target.to_string(), &sent.value),
         RecordedEffect::Cancel(token) => is_in("timer cancelled", token),
@@ -219,7 +228,7 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
         || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))
         || call.unread.as_ref().is_some_and(|reason| is_in("not read", reason))
         || call.messages.iter().any(is_in_message)
-        || call.effects().iter().any(is_in_effect)
+        || call.effects().iter().enumerate().any(is_in_effect)
 }
 
 fn method_of(message: &Envelope) -> Option<&str> {

@@ -1,18 +1,20 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
+use fogfun_advice::processes::servers;
 use fogfun_advice::value::{key, shown};
-use fogfun_core::admin::objects::Class;
+use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind, IdCalls, IdEntry,
-    Series, StateEntry, Status, TimerEntry,
+    AdminReply, AdminRequest, CallEntry, ClientEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind,
+    IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
 };
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_http::server::request::ErrorResponse;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
+use super::choices::choices_of;
 use super::columns::{self, UnitsByTopic};
 use super::headline;
 use super::{CurrentTime, cells};
@@ -45,6 +47,17 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> 
         AdminReply::DeadLetterGroups { groups } => {
             let groups: Vec<Value> = groups.iter().map(|entry| group(entry, clock)).collect();
             Ok(json!({ "groups": groups }))
+        }
+        AdminReply::Clients { clients } => {
+            let next = match (request, clients.last()) {
+                (AdminRequest::ClientList { clients: query }, Some(last))
+                    if clients.len() == query.entries_max as usize =>
+                {
+                    Some(&last.client.id)
+                }
+                _ => None,
+            };
+            Ok(json!({ "clients": clients.iter().map(client).collect::<Vec<_>>(), "next": next }))
         }
         AdminReply::Done { count } => Ok(json!({ "count": count })),
         AdminReply::Error { text } => Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
@@ -89,8 +102,14 @@ pub fn id(
     })
 }
 
-pub fn class(class: &Class, units: &UnitsByTopic) -> Value {
-    let field = |field| columns::field(field, units);
+/// Describes the class of a function type. It is `null` if the function is no class.
+pub fn class(declared: &Declarations, function_type: &str, units: &UnitsByTopic) -> Value {
+    let Some(class) = declared.objects.get(function_type) else { return Value::Null };
+    let field = |field| {
+        let mut described = columns::field(field, units);
+        described["choices"] = choices_of(declared, function_type, field).into();
+        described
+    };
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
 }
 
@@ -110,6 +129,16 @@ pub fn boards(status: &Status, own: &str) -> Value {
     }
     boards.iter_mut().filter(|board| board.is_here).for_each(|board| own.clone_into(&mut board.name));
     json!({ "boards": boards })
+}
+
+/// Lists the processes of the programs, each with the last lines that it has printed.
+pub fn programs(status: &Status) -> Value {
+    // The servers begin with the processes, in the same order.
+    let processes = status.node.programs.iter().zip(servers(&status.node));
+    let programs = processes.map(
+        |(process, server)| json!({ "name": server.name, "state": server.state, "lines": process.output }),
+    );
+    json!({ "programs": programs.collect::<Vec<_>>() })
 }
 
 /// A state's value as JSON, for the response to the request that deletes the state.
@@ -153,6 +182,13 @@ fn id_entry(entry: &IdEntry, clock: CurrentTime) -> Value {
     })
 }
 
+fn client(entry: &ClientEntry) -> Value {
+    let mut client = json!(entry.client);
+    client["subscriptions"] = json!(entry.subscriptions);
+    client["subscriptions_count"] = entry.subscriptions_count.into();
+    client
+}
+
 fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
     let gaps = calls.gaps.iter().map(|gap| {
         json!({
@@ -176,12 +212,22 @@ fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
         "gaps": gaps.collect::<Vec<_>>(),
         "expired": expired.collect::<Vec<_>>(),
         "series": calls.series.iter().map(series).collect::<Vec<_>>(),
+        "steps": calls.steps.iter().map(steps).collect::<Vec<_>>(),
     })
 }
 
 fn series(series: &Series) -> Value {
     let points = series.points.iter().rev().map(|it| json!([it.unix_ms, it.number.parse::<f64>().ok()]));
     json!({ "name": series.name, "points": points.collect::<Vec<_>>() })
+}
+
+fn steps(steps: &Steps) -> Value {
+    let plain = |value| {
+        let shown = shown(value);
+        shown.get("json").unwrap_or(&shown["text"]).clone()
+    };
+    let points = steps.points.iter().rev().map(|it| json!([it.unix_ms, it.value.as_ref().map(plain)]));
+    json!({ "name": steps.name, "points": points.collect::<Vec<_>>() })
 }
 
 fn call(call: &CallEntry) -> Value {
@@ -191,6 +237,7 @@ fn call(call: &CallEntry) -> Value {
             "key": if change.subkey.is_empty() { Value::Null } else { key(&change.subkey) },
             "was": change.before.as_ref().map(shown),
             "now": change.after.as_ref().map(shown),
+            "is_unchanged": change.is_unchanged,
         })
     });
 

@@ -174,6 +174,8 @@ pub struct IdCounts {
     pub by_function: BTreeMap<String, u64>,
     /// Whether all states were counted. If not, the numbers are lower bounds.
     pub is_complete: bool,
+    /// The function types that are classes, so that their ids are objects.
+    pub classes: Vec<String>,
 }
 
 impl IdCounts {
@@ -345,7 +347,7 @@ spec: {id: a/out, address: listener, topic: 'out/{caller.id}', format: number}
 
     #[test]
     fn a_count_that_ended_early_is_a_lower_bound() {
-        let counts = IdCounts { by_function: [("a/f".to_owned(), 2_000)].into(), is_complete: false };
+        let counts = IdCounts { by_function: [("a/f".to_owned(), 2_000)].into(), ..IdCounts::default() };
         assert_eq!(counts.label("a/f").as_deref(), Some("at least 2000 ids"));
         assert_eq!(counts.label("a/stateless"), None);
     }

@@ -15,11 +15,13 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod access;
 pub mod answers;
 pub mod cells;
+pub mod choices;
 pub mod columns;
 pub mod files;
 pub mod flow;
 mod headline;
 pub mod now;
+pub mod retained;
 pub mod routes;
 pub mod sorted_ids;
 

@@ -121,6 +121,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "try": if is_untouched { *first_message } else { None },
         "rates": { "step_ms": SAMPLE_MS, "in": history.rates(0), "out": history.rates(1) },
         "flow": flow(places, id_counts, status, &all_flows, history.flows.front()),
+        "classes": id_counts.classes,
         "timers": next_timers(status, *clock),
         "schedules": status.schedules().collect::<Vec<_>>(),
         "listener": status.listener().map(without_sites),
@@ -228,7 +229,11 @@ mod tests {
             storage_bytes: Some([100, 40]),
             places: &[],
             declared_flows: &MessageCounts::new(),
-            id_counts: &IdCounts { by_function: [("a/f".to_owned(), 2_000)].into(), is_complete: true },
+            id_counts: &IdCounts {
+                by_function: [("a/f".to_owned(), 2_000)].into(),
+                is_complete: true,
+                classes: Vec::new(),
+            },
             first_message: Some("mosquitto_pub"),
         };
         now(status, history, &around)

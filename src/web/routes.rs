@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use fogfun_core::admin::objects::OperatorCall;
-use fogfun_core::admin::{AdminRequest, AdminValue, CallQuery, DeadLetterFilter, StateFilter};
+use fogfun_core::admin::{AdminRequest, AdminValue, CallQuery, ClientQuery, DeadLetterFilter, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
 use fogfun_core::value::text::without_bom;
@@ -15,6 +15,7 @@ use hyper::{Method, StatusCode, Uri};
 use serde_json::{Map, Value};
 
 use super::files::{self, PageFile};
+use super::retained::RetainedQuery;
 use super::sorted_ids::SortedIdsQuery;
 
 /// The default number of entries in a list.
@@ -31,11 +32,19 @@ pub enum Route {
     Boards,
     Sites,
     Topics,
+    Programs,
+    Retained(RetainedQuery),
     SortedIds(SortedIdsQuery),
     /// State, timers and waiting messages of one id.
     Id {
         function_type: String,
         id: String,
+    },
+    /// The calls of one id, with its charts.
+    Charts {
+        function_type: String,
+        id: String,
+        query: CallQuery,
     },
     /// A route that maps to a single admin request.
     Admin(AdminRequest),
@@ -107,6 +116,17 @@ impl Route {
             ("GET", ["boards"]) => Self::Boards,
             ("GET", ["sites"]) => Self::Sites,
             ("GET", ["topics"]) => Self::Topics,
+            ("GET", ["programs"]) => Self::Programs,
+            ("GET", ["retained"]) => {
+                let (after, entries_max) = query.page()?;
+                Self::Retained(RetainedQuery { text: query.text("find"), after, entries_max })
+            }
+            ("GET", ["clients"]) => {
+                let (after, entries_max) = query.page()?;
+                let clients =
+                    ClientQuery { id: query.text("id"), text: query.text("find"), after, entries_max };
+                Self::Admin(AdminRequest::ClientList { clients })
+            }
             ("GET", ["watch"]) => Self::Watch(query.address("state")?),
             ("GET", ["ids"]) => Self::from_ids_query(query)?,
             ("GET", ["timers"]) => {
@@ -118,11 +138,9 @@ impl Route {
             ("GET", ["why"]) => {
                 Self::Admin(AdminRequest::Why { function_type: None, id: None, query: Some(query.calls()?) })
             }
-            ("GET", ["why", namespace, name, id]) => Self::Admin(AdminRequest::Why {
-                function_type: Some(format!("{namespace}/{name}")),
-                id: Some((*id).to_owned()),
-                query: Some(query.calls()?),
-            }),
+            ("GET", ["why", namespace, name, id]) => {
+                Self::from_call_query(format!("{namespace}/{name}"), (*id).to_owned(), query.calls()?)
+            }
             ("GET", ["state", namespace, name, id]) => {
                 Self::Id { function_type: format!("{namespace}/{name}"), id: (*id).to_owned() }
             }
@@ -173,6 +191,17 @@ impl Route {
         Ok(asked)
     }
 
+    fn from_call_query(function_type: String, id: String, query: CallQuery) -> Self {
+        if query.has_series {
+            return Self::Charts { function_type, id, query };
+        }
+        Self::Admin(AdminRequest::Why {
+            function_type: Some(function_type),
+            id: Some(id),
+            query: Some(query),
+        })
+    }
+
     fn from_ids_query(query: &QueryString) -> Result<Self, ErrorResponse> {
         let ids = StateFilter {
             function_type: query.text("type"),
@@ -197,6 +226,11 @@ impl StateAddress {
     pub fn get(&self) -> AdminRequest {
         let Self { function_type, id, name } = self;
         AdminRequest::StateGet { function_type: function_type.clone(), id: id.clone(), name: name.clone() }
+    }
+
+    pub fn delete(&self) -> AdminRequest {
+        let Self { function_type, id, name } = self;
+        AdminRequest::StateDelete { function_type: function_type.clone(), id: id.clone(), name: name.clone() }
     }
 }
 
@@ -293,6 +327,8 @@ impl QueryString {
             calls_max: self.max()?,
             is_whole: self.number::<u32>("full")? == Some(1),
             has_series: self.number::<u32>("series")? == Some(1),
+            stepped_states: BTreeMap::new(),
+            last_change_of: self.text("last_change"),
         })
     }
 

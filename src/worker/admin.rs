@@ -2,7 +2,7 @@
 //!
 //! Writes go through an epoch like any other change. An answer leaves when the epoch that it reflects is
 //! committed, so clients see only committed data. Only answers that show no data are given at once: the
-//! status, counts of states, and the progress of a migration that is running.
+//! status, the listener's clients, counts of states, and the progress of a migration that is running.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let reply = self.answer_despite_damage(now, admin_request);
         let is_of_the_moment = match &reply {
-            AdminReply::Status(_) | AdminReply::StoredStates { .. } => true,
+            AdminReply::Status(_) | AdminReply::StoredStates { .. } | AdminReply::Clients { .. } => true,
             AdminReply::Migration { status } => status.as_ref().is_none_or(|status| status.is_running),
             _ => false,
         };
@@ -124,6 +124,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
             AdminRequest::RetainedList { after } => {
                 Ok(refresh::list_retained(&cursor(after)?, &self.storage)?)
+            }
+            AdminRequest::ClientList { clients } => {
+                let listed = self.connectors.listener().map(|listener| listener.clients(&clients));
+                Ok(AdminReply::Clients { clients: listed.unwrap_or_default() })
             }
             AdminRequest::ObjectDelete { function_type, id } => {
                 Ok(AdminReply::Done { count: self.delete_object(now, &parse_address(&function_type, &id)?)? })

@@ -145,7 +145,14 @@ impl EntryFormatter {
 
     fn change(&self, change: &ChangeEntry, lines: &mut Vec<String>) {
         let ChangeEntry { name, before, after, fields, .. } = change;
-        if !self.is_full && !fields.is_empty() {
+        // An older node does not mark such a write, so its values are compared here.
+        let is_whole = after.as_ref().is_some_and(|after| !after.is_cut);
+        if change.is_unchanged || is_whole && before == after {
+            if self.is_full {
+                let text = after.as_ref().map_or_else(|| "nothing".to_owned(), |after| self.shown(after));
+                lines.push(self.line(&format!("{name}, unchanged"), &text));
+            }
+        } else if !self.is_full && !fields.is_empty() {
             for field in fields.iter().take(FIELDS_SHOWN_MAX) {
                 let name = format!("{name}{}", field.path);
                 lines.push(self.transition(&name, field.before.as_deref(), field.after.as_deref()));
@@ -277,13 +284,8 @@ mod tests {
 
     #[test]
     fn a_call_is_told_from_what_came_to_what_went_out() {
-        let changes = vec![ChangeEntry {
-            name: "count".to_owned(),
-            subkey: String::new(),
-            before: None,
-            after: Some(number(1)),
-            fields: Vec::new(),
-        }];
+        let changes =
+            vec![ChangeEntry { name: "count".to_owned(), after: Some(number(1)), ..ChangeEntry::default() }];
         let sent = |to: &str, delay_ms| SentEntry {
             to: to.to_owned(),
             value: number(7),
@@ -343,15 +345,37 @@ mod tests {
         let long = AdminValue::new("a/json", "9".repeat(500).as_bytes());
         let whole = ChangeEntry {
             name: "plan".into(),
-            subkey: String::new(),
             before: Some(long),
             after: Some(number(7)),
-            fields: Vec::new(),
+            ..ChangeEntry::default()
         };
         let fields = vec![FieldChange { path: ".budget".into(), before: None, after: Some("8".into()) }];
         let changes = vec![whole.clone(), ChangeEntry { fields, ..whole }];
         let lines = SCREEN.call(&CallEntry { changes, ..CallEntry::default() });
         assert!(lines[1].ends_with("99… → 7") && lines[2].ends_with("plan.budget: nothing → 8"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_write_of_the_same_value_is_not_shown_as_a_change() {
+        let write = |name: &str, is_cut, is_unchanged| {
+            let value = Some(AdminValue { is_cut, ..number(7) });
+            ChangeEntry {
+                name: name.into(),
+                before: value.clone(),
+                after: value,
+                is_unchanged,
+                ..ChangeEntry::default()
+            }
+        };
+        let changes =
+            vec![write("marked", true, true), write("older", false, false), write("tail", true, false)];
+        let call = CallEntry { changes, ..CallEntry::default() };
+        let lines = |is_full| {
+            let lines = EntryFormatter { is_full, ..SCREEN }.call(&call);
+            lines[1..].iter().map(|line| line.trim().to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(lines(false), ["tail: 7… → 7…"]);
+        assert_eq!(lines(true), ["marked, unchanged: 7…", "older, unchanged: 7", "tail: 7… → 7…"]);
     }
 
     #[test]
@@ -362,13 +386,7 @@ mod tests {
         let tick = CallEntry {
             schedule: Some("morning".into()),
             value: json("a/json", r#"{"schedule":"morning","time":"1970-01-01T01:00:07+01:00","missed":2}"#),
-            changes: vec![ChangeEntry {
-                name: "hours".into(),
-                subkey: String::new(),
-                before: None,
-                after,
-                fields: vec![],
-            }],
+            changes: vec![ChangeEntry { name: "hours".into(), after, ..ChangeEntry::default() }],
             sent: vec![SentEntry { value: timer.clone(), ..SentEntry::default() }],
             cancelled: vec!["windows-hours-0badcafe".into()],
             ..CallEntry::default()

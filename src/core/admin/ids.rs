@@ -4,6 +4,8 @@
 //! with calls or timers also carry the current time. Runtime time may leave out a downtime, so the call
 //! journal's times come as Unix time too.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::AdminValue;
@@ -63,8 +65,16 @@ pub struct CallQuery {
     pub calls_max: Option<u32>,
     /// Whether long values are returned in full instead of truncated.
     pub is_whole: bool,
-    /// Whether the reply should include the [`Series`] of the id's numeric states.
+    /// Whether the reply should include the [`Series`] of the id's numeric states, and the [`Steps`] of its
+    /// bools.
     pub has_series: bool,
+    /// Further states whose [`Steps`] are wanted, each with the default that it has while it is not stored.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stepped_states: BTreeMap<String, Option<AdminValue>>,
+    /// Selects the newest call that changed the value of this state. The search ends at that call, so the
+    /// reply has only the gaps and expiries after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_change_of: Option<String>,
 }
 
 impl CallQuery {
@@ -101,6 +111,8 @@ pub struct IdCalls {
     pub active: Vec<Period>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub series: Vec<Series>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Steps>,
     /// The next messages in the id's mailbox, in order.
     pub waiting: Vec<WaitingEntry>,
     /// The number of messages in the mailbox.
@@ -152,6 +164,21 @@ pub struct Point {
     pub unix_ms: u64,
     /// A finite number, in decimal.
     pub number: String,
+}
+
+/// A bool or an enum over time.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Steps {
+    pub name: String,
+    /// The newest first.
+    pub points: Vec<Step>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    pub unix_ms: u64,
+    /// The value from this time on. `None` if the state has no value.
+    pub value: Option<AdminValue>,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -211,7 +238,7 @@ pub struct CallEntry {
     pub causes: Vec<CallEntry>,
 }
 
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct ChangeEntry {
     pub name: String,
     /// The table key or element number in base64, as in [`StateEntry`](super::StateEntry).
@@ -221,6 +248,10 @@ pub struct ChangeEntry {
     /// The first fields that differ, if both values are JSON structures.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldChange>,
+    /// Whether the call wrote the value that the state already had. It is judged by the whole values, also if
+    /// those of this entry are truncated.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchanged: bool,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]

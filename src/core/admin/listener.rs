@@ -94,6 +94,33 @@ pub struct ClientStatus {
     pub dropped: u64,
 }
 
+/// Selects the clients that match every field that is set.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct ClientQuery {
+    pub id: Option<String>,
+    /// Text to find in a client's id, user or subscriptions, ignoring case. With `id`, it selects among that
+    /// client's subscriptions.
+    pub text: Option<String>,
+    /// The id after which the list begins.
+    pub after: Option<String>,
+    pub entries_max: u32,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+pub struct ClientEntry {
+    pub client: ClientStatus,
+    /// The first of the client's matching subscriptions, and the number of all that match.
+    pub subscriptions: Vec<SubscriptionEntry>,
+    pub subscriptions_count: u64,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct SubscriptionEntry {
+    pub filter: String,
+    pub qos: u8,
+}
+
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct DeclaredStatus {

@@ -14,9 +14,12 @@ pub use flink::FlinkStatus;
 pub use histogram::{BUCKET_BOUNDS_US, Histogram};
 pub use ids::{
     CallEntry, CallQuery, ChangeEntry, DeadLetterGroup, ExpiryEntry, FieldChange, GapEntry, IdCalls, IdEntry,
-    IdState, Period, Point, SentEntry, Series, StateFilter, TimerEntry, WaitingEntry,
+    IdState, Period, Point, SentEntry, Series, StateFilter, Step, Steps, TimerEntry, WaitingEntry,
 };
-pub use listener::{ClientStatus, DeclaredStatus, ListenerStatus, ListenerTrouble};
+pub use listener::{
+    ClientEntry, ClientQuery, ClientStatus, DeclaredStatus, ListenerStatus, ListenerTrouble,
+    SubscriptionEntry,
+};
 pub use methods::{MethodStatus, SkippedId, UnusedAttribute};
 pub use migration::{
     Action, MIGRATION_ID, Migration, MigrationCounts, MigrationStatus, NameCheck, Rename, RenameStatus,
@@ -133,6 +136,8 @@ pub enum AdminRequest {
     EntitySettingsSet { json: String },
     /// Lists one page of the listener's stored retained values.
     RetainedList { after: Option<String> },
+    /// Lists the listener's clients with their subscriptions, in the order of their ids.
+    ClientList { clients: ClientQuery },
     /// Deletes all states of an id and the timers that it has set, without calling its function.
     ObjectDelete { function_type: String, id: String },
     /// Cancels the timer with this key, which this function type and id have set. A node from 0.1.3 on also
@@ -215,6 +220,7 @@ impl AdminRequest {
             Self::Migrate { migration } => migration.action == Action::Count,
             Self::MigrationProgress | Self::StoredStates { .. } => true,
             Self::MessageCount { .. } | Self::ClientQueueCount { .. } => true,
+            Self::ClientList { .. } => true,
             Self::ClientQueueDrop { .. } => false,
             Self::Binds { .. } | Self::EntitySettingsGet | Self::RetainedList { .. } => true,
             Self::EntitySettingsSet { .. } => false,
@@ -313,6 +319,11 @@ pub enum AdminReply {
     Retained {
         records: Vec<String>,
         next: Option<String>,
+    },
+    /// Clients of the listener. If the list is full, there may be more after its last id.
+    Clients {
+        #[serde(deserialize_with = "lenient::list")]
+        clients: Vec<ClientEntry>,
     },
     /// The status of a migration. Its end is reported only when it is committed.
     Migration {

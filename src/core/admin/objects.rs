@@ -143,6 +143,8 @@ pub struct Declarations {
     pub objects: BTreeMap<String, Class>,
     /// The application's functions that are not classes.
     pub functions: Vec<String>,
+    /// What each class stores. The page reads only the types of the fields from it.
+    pub classes: serde_json::Value,
 }
 
 #[derive(Serialize, Deserialize, Debug, Default, Clone)]

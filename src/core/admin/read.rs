@@ -91,6 +91,7 @@ mod tests {
                 before: None,
                 after: Some(value()),
                 fields: Vec::new(),
+                is_unchanged: true,
             }],
             sent: vec![SentEntry {
                 to: text("a/b/2"),
@@ -218,6 +219,7 @@ mod tests {
             AdminRequest::EntitySettingsGet,
             AdminRequest::EntitySettingsSet { json: text("{}") },
             AdminRequest::RetainedList { after: Some(text("k")) },
+            AdminRequest::ClientList { clients: ClientQuery::default() },
             AdminRequest::Binds { function_type: text("a/f") },
             AdminRequest::RecordSend { topic: text("a/1"), payload: text("21") },
             AdminRequest::MessageSetAside { function_type: text("a/f") },
@@ -279,6 +281,7 @@ mod tests {
             AdminReply::StoredStates { states: vec![StoredStates::default()], next: Some(text("k")) },
             AdminReply::EntitySettings { json: text("{}") },
             AdminReply::Retained { records: vec![text("AA==")], next: None },
+            AdminReply::Clients { clients: vec![ClientEntry::default()] },
             AdminReply::Done { count: 2 },
             AdminReply::Damaged { groups: vec![3], rest: Some(Box::new(AdminReply::Done { count: 1 })) },
             AdminReply::Damaged { groups: vec![3], rest: None },

@@ -29,7 +29,7 @@ impl AdminRequest {
     /// The key group that holds the whole answer, if there is one. The listener's data is in the first.
     pub fn key_group(&self) -> Option<KeyGroup> {
         match self {
-            Self::RetainedList { .. } => Some(KeyGroup::FIRST),
+            Self::RetainedList { .. } | Self::ClientList { .. } => Some(KeyGroup::FIRST),
             _ => self.id().map(KeyGroup::from_id),
         }
     }

@@ -50,7 +50,7 @@ use shared_session::{EgressOrderingKey, OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
-use crate::admin::{ConnectorStatus, WorkerStatus};
+use crate::admin::{ClientEntry, ClientQuery, ConnectorStatus, WorkerStatus};
 use crate::remote::config::ServedTypes;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
@@ -480,6 +480,11 @@ pub trait Connector {
     /// The number of records that a listener has queued for the site or client id `name`.
     fn queued_for(&self, name: &str) -> u64 {
         0
+    }
+
+    /// A listener's clients with their subscriptions.
+    fn clients(&self, query: &ClientQuery) -> Vec<ClientEntry> {
+        Vec::new()
     }
 
     /// Deletes the listener's sessions for the site or client id `name`, for `messages drop`.

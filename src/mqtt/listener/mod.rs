@@ -29,6 +29,7 @@
 
 mod access;
 mod client_faults;
+mod client_list;
 mod config;
 mod context;
 mod declarations;
@@ -58,7 +59,9 @@ use context::{ListenerContext, ListenerState};
 pub use declarations::{DeclaredSession, SiteUsersDeclaration};
 use embassy_time::{Duration, Instant};
 pub use filter_tree::is_filter;
-use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
+use fogfun_core::admin::{
+    ClientEntry, ClientQuery, ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus,
+};
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage, SessionStart};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutgoingValue,
@@ -72,7 +75,7 @@ use io::{ListenerInput, SocketCommand};
 pub use lost_queues::LostQueue;
 pub(super) use records::record;
 use records::record::{POSTED_TYPES, Record};
-pub use retained::decode_retained;
+pub use retained::StoredRetained;
 use routing::connectors::{SubscribedConnectors, mark_key};
 use server::Server;
 use sessions::session::Session;
@@ -283,6 +286,10 @@ impl Connector for ListenerConnector {
 
     fn queued_for(&self, name: &str) -> u64 {
         hub::operator::named(name, &self.server.sessions).map(|session| session.queue.records()).sum()
+    }
+
+    fn clients(&self, query: &ClientQuery) -> Vec<ClientEntry> {
+        client_list::list(&self.server.sessions, query)
     }
 
     fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {

@@ -43,9 +43,24 @@ struct PreviousValueSummary {
     is_same: bool,
 }
 
-/// Returns the topic and the payload of a stored retained value.
-pub fn decode_retained(stored: &[u8]) -> Option<(&str, &[u8])> {
-    RecordFields::decode(stored).map(|fields| (fields.topic, fields.payload))
+/// A stored retained value, as an admin request lists it.
+pub struct StoredRetained<'a> {
+    pub topic: &'a str,
+    pub payload: &'a [u8],
+    /// When the value expires, in milliseconds of runtime time. It stays stored until a subscriber reads it.
+    pub expires_at_ms: Option<u64>,
+}
+
+impl<'a> StoredRetained<'a> {
+    pub fn decode(stored: &'a [u8]) -> Option<Self> {
+        let RecordFields { topic, payload, expires_at_ms, .. } = RecordFields::decode(stored)?;
+        Some(Self { topic, payload, expires_at_ms })
+    }
+
+    /// The `after` with which a list continues behind this value.
+    pub fn cursor(&self) -> String {
+        hex::encode(retained_key(self.topic))
+    }
 }
 
 /// Stores or deletes the value of the record's topic [3.3.1-5 to -7].

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::table::Cell;
-use fogfun_mqtt::listener::decode_retained;
+use fogfun_mqtt::listener::StoredRetained;
 use foldhash::fast::FixedState;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
@@ -31,7 +31,7 @@ impl RetainedValues {
     /// Notes records in the listener's stored form, each in base64.
     pub(super) fn insert_stored(&mut self, records: &[String]) {
         for stored in records.iter().filter_map(|record| BASE64_STANDARD.decode(record).ok()) {
-            if let Some((topic, payload)) = decode_retained(&stored) {
+            if let Some(StoredRetained { topic, payload, .. }) = StoredRetained::decode(&stored) {
                 self.insert(topic.as_bytes(), payload);
             }
         }

@@ -4,7 +4,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
-use fogfun_core::connector::ConnectorRole;
+use fogfun_core::connector::{Connector, ConnectorRole};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::Address;
@@ -31,8 +31,12 @@ impl Connectors {
     /// The number of records that wait for the site (a remote node) or the client of this name, if this
     /// worker runs the MQTT listener.
     pub(crate) fn count_queued(&self, name: &str) -> u64 {
-        let listener = self.find_listener().and_then(|index| self.slots[index].connector.as_ref());
-        listener.map_or(0, |listener| listener.queued_for(name))
+        self.listener().map_or(0, |listener| listener.queued_for(name))
+    }
+
+    /// The MQTT listener, if this worker runs it.
+    pub(crate) fn listener(&self) -> Option<&dyn Connector> {
+        self.slots[self.find_listener()?].connector.as_deref()
     }
 
     fn find_listener(&self) -> Option<ConnectorIndex> {

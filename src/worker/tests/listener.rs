@@ -5,6 +5,7 @@
 
 mod access;
 mod catch_up;
+mod client_list;
 mod clones;
 mod connections;
 mod declared;

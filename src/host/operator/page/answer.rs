@@ -15,9 +15,10 @@ use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::ErrorResponse;
 use fogfun_web::files::PageFile;
+use fogfun_web::retained::{RetainedAccess, RetainedQuery, RetainedSearch};
 use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedIdsQuery};
-use fogfun_web::{access, answers, columns};
+use fogfun_web::{access, answers, choices, columns};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
@@ -29,6 +30,7 @@ use smol::stream::StreamExt;
 use super::objects::entries;
 use super::watch::EventStream;
 use super::{PageState, unexpected};
+use crate::dev::is_under_dev;
 use crate::http::server::ResponseBody;
 
 /// The longest body in bytes: twice the largest value as JSON.
@@ -93,6 +95,19 @@ async fn serve(
         Route::Sites => sites::to_json(&sites::summarise(&shared.status().await?).unwrap_or_default()),
         Route::Id { function_type, id } => shared.id(function_type, id).await?,
         Route::Topics => shared.topics.clone(),
+        Route::Programs if user.is_none() && !is_under_dev() => {
+            let text = "a program may print secrets, so its lines need a login to the page: `fogfun passwd NAME` \
+                        adds a user";
+            return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
+        }
+        Route::Programs => answers::programs(&shared.status().await?),
+        Route::Retained(query) if user.is_none() && shared.is_listener_guarded => {
+            shared.retained(query, RetainedAccess::TopicsOnly).await?
+        }
+        Route::Retained(query) => shared.retained(query, RetainedAccess::TopicsAndValues).await?,
+        Route::Charts { function_type, id, query } => {
+            shared.calls_with_charts(function_type, id, query).await?
+        }
         Route::SortedIds(query) => shared.sorted_ids(&query).await?,
         Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
@@ -150,6 +165,41 @@ impl PageState {
                 self.add_types(&mut answer, &self.declarations().await);
             }
             return Ok(with_lacks(answer, &lacks));
+        }
+    }
+
+    /// Returns the calls of an id with its charts and its class. The class says which fields have steps.
+    async fn calls_with_charts(
+        &self,
+        function_type: String,
+        id: String,
+        mut query: CallQuery,
+    ) -> Result<Value, ErrorResponse> {
+        let declared = self.declarations().await;
+        let class = answers::class(&declared, &function_type, &self.units);
+        query.stepped_states = choices::stepped_states(&declared, &function_type);
+
+        let request =
+            AdminRequest::Why { function_type: Some(function_type), id: Some(id), query: Some(query) };
+        let mut answer = self.answered(request).await?;
+        answer["class"] = class;
+        Ok(answer)
+    }
+
+    /// Searches the retained values. The node reads one page at a time, so records are handled in between.
+    async fn retained(&self, query: RetainedQuery, access: RetainedAccess) -> Result<Value, ErrorResponse> {
+        let mut search = RetainedSearch::new(query, access, self.time().runtime_ms);
+        let mut lacks = IncompleteReasons::default();
+        let until = Instant::now() + SEARCH_TIME_MAX;
+        loop {
+            match self.ask_for_part(AdminRequest::RetainedList { after: search.after() }, &mut lacks).await? {
+                AdminReply::Retained { records, next } => search.add(&records, next),
+                AdminReply::Error { text } => return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
+                _ => return Err(unexpected()),
+            }
+            if search.is_done() || Instant::now() >= until {
+                return Ok(with_lacks(search.into_answer(), &lacks));
+            }
         }
     }
 
@@ -214,7 +264,7 @@ impl PageState {
         }
         answer["types"] = types.into();
         answer["classes"] =
-            declared.objects.iter().map(|(name, class)| (name, answers::class(class, &self.units))).collect();
+            declared.objects.keys().map(|name| (name, answers::class(declared, name, &self.units))).collect();
     }
 
     /// Returns an id's first timers, and the key after which it may have more. The node scans a limited

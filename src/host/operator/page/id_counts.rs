@@ -44,7 +44,8 @@ impl IdCounter {
 /// Counts the stored ids of each function type. Stops early, with an incomplete result, at states that cannot
 /// be read.
 async fn count(shared: &PageState) -> IdCounts {
-    let mut counts = IdCounts::default();
+    let classes = shared.declarations().await.objects.into_keys().collect();
+    let mut counts = IdCounts { classes, ..IdCounts::default() };
     let mut after = None;
     for _ in 0..REQUESTS_MAX {
         let reply = shared.ask(AdminRequest::StoredStates { after }).await;

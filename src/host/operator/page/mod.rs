@@ -78,6 +78,8 @@ struct PageState {
     first_message: Option<String>,
     topics: Value,
     units: UnitsByTopic,
+    /// Whether the listener has users or an access list, so that its retained values need a login here too.
+    is_listener_guarded: bool,
     history: RefCell<MessageCountHistory>,
     /// Counts the clients that receive server-sent events: each holds a weak reference.
     watchers: Rc<()>,
@@ -118,6 +120,10 @@ pub(crate) fn listen(
         first_message: first_message(application),
         topics: topics(application),
         units: UnitsByTopic::new(application),
+        is_listener_guarded: application
+            .listener
+            .as_ref()
+            .is_some_and(|listener| listener.users_file.is_some() || listener.access_file.is_some()),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),

@@ -5,7 +5,7 @@
 use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{
-    Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
+    Declarations, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
 };
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
 use fogfun_http::server::request::ErrorResponse;
@@ -46,9 +46,7 @@ impl PageState {
             ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
         let answer = self.ask_object(&place.function_type, &place.id, request).await?;
         if let Some(why) = answer.unanswered {
-            field.check_text(&change.text).map_err(bad)?;
-            let change = StateChange { typename: Some(field.typename.clone()), ..change };
-            let (status, mut body) = self.set_directly(place, change, stored).await?;
+            let (status, mut body) = self.set_field_directly(place, field, change, stored).await?;
             body["warning"] = field.unchecked(&place.id, &why).into();
             return Ok((status, body));
         }
@@ -58,6 +56,27 @@ impl PageState {
             Some(error) => Err(bad(error)),
             None => Ok(changed(stored.as_ref(), now.as_ref())),
         }
+    }
+
+    async fn set_field_directly(
+        &self,
+        place: &StateAddress,
+        field: &Field,
+        change: StateChange,
+        stored: Option<AdminValue>,
+    ) -> Result<Answer, ErrorResponse> {
+        // A `None` that is the default is never stored.
+        let has_choices = matches!(field.kind, Kind::Bool | Kind::Choice | Kind::Enum);
+        if has_choices && field.default.is_none() && change.text == "null" {
+            return match self.ask(place.delete()).await? {
+                AdminReply::Error { text } => Err(bad(text)),
+                _ => Ok(changed(stored.as_ref(), None)),
+            };
+        }
+
+        field.check_text(&change.text).map_err(bad)?;
+        let change = StateChange { typename: Some(field.typename.clone()), ..change };
+        self.set_directly(place, change, stored).await
     }
 
     async fn set_directly(

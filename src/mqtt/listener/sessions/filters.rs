@@ -255,6 +255,10 @@ impl SessionSubscriptions {
         self.all.iter().filter(move |(filter, _)| matches(filter, topic))
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&SmolStr, &SubscriptionOptions)> {
+        self.all.iter()
+    }
+
     pub(crate) fn contains(&self, filter: &str) -> bool {
         self.all.get(filter).is_some()
     }

@@ -1,0 +1,80 @@
+//! Searches the listener's retained values, which the node lists page by page in the order of their topics.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_advice::value::shown;
+use fogfun_core::admin::AdminValue;
+use fogfun_mqtt::listener::StoredRetained;
+use serde_json::{Value, json};
+
+pub struct RetainedQuery {
+    pub text: Option<String>,
+    pub after: Option<String>,
+    pub entries_max: u32,
+}
+
+/// What a client of the page may read of the retained values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RetainedAccess {
+    /// The search ignores the values too, because its matches would reveal them.
+    TopicsOnly,
+    TopicsAndValues,
+}
+
+pub struct RetainedSearch {
+    /// The wanted text, in lower case.
+    text: String,
+    entries_max: usize,
+    access: RetainedAccess,
+    /// The node's runtime time, by which values expire.
+    now_ms: u64,
+    found: Vec<Value>,
+    /// The cursor after which the search continues. It is `None` before the first page and after the last.
+    after: Option<String>,
+}
+
+impl RetainedSearch {
+    pub fn new(query: RetainedQuery, access: RetainedAccess, now_ms: u64) -> Self {
+        let text = query.text.unwrap_or_default().to_lowercase();
+        let entries_max = query.entries_max as usize;
+        Self { text, entries_max, access, now_ms, found: Vec::new(), after: query.after }
+    }
+
+    pub fn after(&self) -> Option<String> {
+        self.after.clone()
+    }
+
+    /// Searches one page of stored records, each in base64. `next` is the cursor of the following page.
+    pub fn add(&mut self, records: &[String], next: Option<String>) {
+        self.after = next;
+        for stored in records.iter().filter_map(|record| BASE64_STANDARD.decode(record).ok()) {
+            let Some(retained) = StoredRetained::decode(&stored) else { continue };
+            if retained.expires_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) || !self.matches(&retained) {
+                continue;
+            }
+
+            let has_value = self.access == RetainedAccess::TopicsAndValues;
+            let value = has_value.then(|| shown(&AdminValue::short("", retained.payload)));
+            self.found.push(json!({ "topic": AdminValue::beginning(retained.topic), "value": value }));
+            if self.found.len() == self.entries_max {
+                self.after = Some(retained.cursor());
+                return;
+            }
+        }
+    }
+
+    /// Whether the list is full, or the last page has been searched.
+    pub fn is_done(&self) -> bool {
+        self.after.is_none() || self.found.len() == self.entries_max
+    }
+
+    pub fn into_answer(self) -> Value {
+        let has_values = self.access == RetainedAccess::TopicsAndValues;
+        json!({ "retained": self.found, "next": self.after, "has_values": has_values })
+    }
+
+    fn matches(&self, retained: &StoredRetained<'_>) -> bool {
+        let has_text = |text: &str| text.to_lowercase().contains(&self.text);
+        let is_in_value = || str::from_utf8(retained.payload).is_ok_and(has_text);
+        has_text(retained.topic) || self.access == RetainedAccess::TopicsAndValues && is_in_value()
+    }
+}
