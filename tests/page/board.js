@@ -147,6 +147,7 @@ class Board {
             const others = this.day === "trouble" ? [board("attic-pi", { computes: "4 cores, 85 % busy: home/bill 412/s" }), board("kitchen-pi", { away_ms: 3 * MINUTE })] : [];
             return { boards: [board("cellar-pi", { is_here: true, serves: true }), ...others] };
         }
+        if (what === "clients") return { clients: this.listener.clients.map((client) => ({ ...client, subscriptions: [], subscriptions_count: 0 })), next: null };
         if (what === "timers") return { timers: this.timers().slice(0, max), next: null };
         if (what === "ids") return this.list(query, max);
         if (what === "why") return this.why(namespace ? type : null, id, Object.fromEntries(query));

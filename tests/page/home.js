@@ -1,4 +1,4 @@
-// Runs the classes of home/app.py on a real node, for pictures. Needs pip's `fogfun` and `mosquitto_pub` in PATH.
+// Runs the classes of home/app.py on a real node. Needs pip's `fogfun` and `mosquitto_pub` in PATH.
 "use strict";
 
 const { execFileSync, spawn } = require("child_process");
@@ -11,26 +11,32 @@ const { freePort } = require("./ports");
 
 const ROOMS = ["kitchen", "hall", "bath", "study", "attic"];
 const DOORS = ["front", "back", "garage"];
+/** With these, the home has 15 classes. */
+const MACHINES = ["pump", "fan", "dryer", "washer", "charger", "inverter", "freezer", "oven", "sauna", "lift", "press", "mill"];
 
-/** Sends readings for `seconds`, and then calls `look` with the page's address and a function that publishes. */
-async function withHome({ machines, seconds }, look) {
+/**
+ * Sends readings for `seconds`. Then it calls `look` with the page's address, a function that publishes, and
+ * `{ data, client }`: the data directory, and the options with which Mosquitto's clients reach the node.
+ */
+async function withHome({ machines, seconds, module = "module.yaml" }, look) {
     const data = fs.mkdtempSync(path.join(os.tmpdir(), "fogfun-home-"));
     const port = await freePort();
     const page = await freePort();
-    const node = spawn("fogfun", ["run", "--data", data, "--page", page], {
+    const node = spawn("fogfun", ["run", module, "--data", data, "--page", page], {
         cwd: path.join(__dirname, "home"),
         env: { ...process.env, PORT: port, MACHINES: machines.join(" ") },
         stdio: "inherit",
     });
     const exited = once(node, "exit");
     const address = `http://127.0.0.1:${page}/`;
-    const publish = (topic, text) => execFileSync("mosquitto_pub", ["-h", "127.0.0.1", "-p", port, "-q", "1", "-t", topic, "-m", text]);
+    const client = ["-h", "127.0.0.1", "-p", port, "-q", "1"];
+    const publish = (topic, text, ...options) => execFileSync("mosquitto_pub", [...client, "-t", topic, "-m", text, ...options]);
 
     try {
         while (node.exitCode === null && !await isListening(address)) await sleep(500);
         for (const machine of machines) publish(`tele/${machine}/main`, "800");
         await sendReadings(publish, seconds);
-        await look(address, publish);
+        await look(address, publish, { data, client });
     } finally {
         node.kill();
         await exited;
@@ -50,4 +56,4 @@ async function sendReadings(publish, seconds) {
     }
 }
 
-module.exports = { withHome };
+module.exports = { MACHINES, withHome };

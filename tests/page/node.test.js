@@ -87,7 +87,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
 
     await page.keyboard.press("/");
     await page.keyboard.type("KITCH");
-    await page.getByRole("link", { name: "kitchen fridge" }).click();
+    await page.getByRole("link", { name: "fridge/kitchen" }).click();
     await page.getByRole("button", { name: "Edit statistics" }).click();
     const field = page.getByRole("textbox", { name: "New value of statistics" });
     const right = await field.inputValue();
@@ -141,7 +141,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     await page.reload();
     await hasRows("shed-10,shed-9");
     await picture("table");
-    await page.getByRole("link", { name: "shed-9 fridge" }).click();
+    await page.getByRole("link", { name: "fridge/shed-9" }).click();
     await page.getByRole("button", { name: "Remove…" }).click();
     await page.getByRole("button", { name: "Remove", exact: true }).click();
     await sees("Removed.");

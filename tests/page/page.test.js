@@ -98,8 +98,8 @@ promise("the listener's clients show their queues and losses", {}, async ({ boar
     const rows = page.locator("table.clients tr");
     const texts = await rows.allTextContents();
     assert.deepEqual([texts.length, texts[0], texts[1]], [5, "<b>phone</b>absent12 queued 3 dropped", "lamp-0 lamps192.0.2.0:50000 "]);
-    await page.getByRole("button", { name: "Show all 7" }).click();
-    await rows.nth(6).waitFor();
+    await page.getByRole("link", { name: "All clients and their subscriptions" }).click();
+    await page.locator(".listed tr").nth(6).waitFor();
 });
 
 /** 2,000 sites, the worst first. The sick ones report hostile texts. */
@@ -268,7 +268,7 @@ promise("an id is found by its name or its state", { day: "trouble" }, async ({ 
     await sees(page, "2 ids with “KITCHEN”");
     await page.getByRole("searchbox").fill("euros");
     await sees(page, "1 id with “euros”");
-    await page.getByRole("link", { name: "house bill" }).click();
+    await page.getByRole("link", { name: "bill/house" }).click();
     await sees(page, "Why did it do that?");
     await page.getByRole("searchbox").fill("nowhere");
     await sees(page, "No id or state matches.");
@@ -508,13 +508,71 @@ promise("the journal's pages and whole payloads tell calls of one millisecond ap
 promise("the journal shows causes, topics, gaps and states over time", {}, async ({ board, page, open }) => {
     await openWhole(page, open, "#why/home/bill/house");
     const [failed, good, gap] = await page.locator(".call, .gap").allTextContents();
-    assert.match(failed, /Caused by.*house meter received 1284, from home\/meter\/power/);
+    assert.match(failed, /Caused by.*meter\/house received 1284, from home\/meter\/power/);
     assert.match(good, /to home\/bill\/today 1.87.*Senthome\/bill\/today 1.87/);
     assert.match(gap, /^Gap from .*: the node crashed/);
     board.journal = [reading(4, 0), reading(1, 10), reading(0, -10)];
     await page.locator(".causes a").click();
     const chart = page.getByRole("img", { name: /^watts: lowest -10 at .*, highest 10 at .*, last 0$/ });
     assert.equal(await chart.locator("path").getAttribute("d"), "M0 1000H250V0H1000V500H1000");
+});
+
+promise("only runs of successful calls without any effect are folded", {}, async ({ board, page, open }) => {
+    const idle = (minute) => ({ ...reading(minute, 7), changes: [{ name: "watts", was: of(7), now: of(7), is_unchanged: true }] });
+    const change = (was, now) => ({ changes: [{ name: "watts", was: of(was), now: of(now) }] });
+    const effects = [
+        change(7.0001, 7.0002), change({ mean: 0.12341 }, { mean: 0.12342 }), { sent: [{ to: "home/out", value: of(false) }] },
+        { cancelled: ["off"] }, { failed: "no" }, { refused: "no" }, { skipped: "no" }, { unread: "no" }, { left_out: 1 },
+    ];
+    board.journal = [idle(30), idle(29), idle(28), idle(27), idle(26), ...effects.map((effect, i) => ({ ...idle(20 - i), ...effect })), idle(0)];
+    board.gaps = [{ from_ms: NIGHT + 27.2 * 60_000, to_ms: NIGHT + 27.8 * 60_000, cause: "a crash" }];
+    await openWhole(page, open, "#why/home/meter/house");
+    const folds = page.locator("details.idle > summary");
+    assert.deepEqual((await folds.allTextContents()).map((text) => text.split(",")[0]), ["3 calls without any effect", "2 calls without any effect"]);
+    const rows = await page.locator(".call:visible > summary").allTextContents();
+    assert.equal(rows.length, effects.length + 1);
+    assert.match(rows.join("|"), /watts 7.0001 → 7.0002.*mean 0.12341 → 0.12342.*to out false.*cancelled one timer/);
+    await folds.first().click();
+    assert.equal(await page.locator(".call:visible").count(), rows.length + 3);
+});
+
+promise("a field's last change has its cause, and says what may have followed it", { day: "quiet", viewport: PHONE }, async ({ board, page, open }) => {
+    const causes = [{ type: "home/clock", id: "clock", at_ms: NIGHT, from: { topic: "<b>tick</b>" }, message: of(false) }];
+    const call = { ...reading(1, 5), from: { type: "home/clock", id: "clock" }, causes, changes: [{ name: "watts", was: of(4), now: of(5) }] };
+    const gaps = [{ from_ms: NIGHT + 120_000, to_ms: NIGHT + 180_000, cause: "a crash" }];
+    const answers = { watts: { calls: [call], gaps, expired: [{ at_ms: NIGHT + 90_000, was: of(5) }] }, tariff: { calls: [], gaps: [], expired: [] } };
+    const why = board.why.bind(board);
+    board.why = (type, id, query) => (query.last_change ? { ...answers[query.last_change], since_ms: NIGHT } : why(type, id, query));
+    await open("#ids/home/meter/house");
+    await page.getByRole("button", { name: "watts", exact: true }).click();
+    await sees(page, "Last changed at");
+    const told = /It expired at .* It was 5.*watts 4 → 5Caused by.* received 5, from clock.* clock received false, from <b>tick<\/b>It may have changed in a gap.*a crash/;
+    assert.match(await page.locator(".history").textContent(), told);
+    assert.deepEqual((await page.evaluate(faults, CONTRAST_MIN)).faint, []);
+    await page.getByRole("button", { name: "tariff", exact: true }).click();
+    await sees(page, "No change of tariff is recorded since");
+});
+
+promise("a bool is drawn as steps", {}, async ({ board, page, open }) => {
+    const why = board.why.bind(board);
+    const points = [[NIGHT, false], [NIGHT + 250, true], [NIGHT + 1000, true]];
+    board.why = (...request) => ({ ...why(...request), series: [], steps: [{ name: "power", points }] });
+    await open("#why/home/meter/house");
+    const chart = page.getByRole("img", { name: /^power: yes since/ });
+    assert.equal(await chart.locator("path").getAttribute("d"), "M0 1000H250V0H1000V0H1000");
+});
+
+promise("a choice is saved only with a click, and survives redraws", { day: "quiet" }, async ({ board, page, open }) => {
+    const { states } = board.ids.get("home/meter/house");
+    states.set("power", { ...of(false), type: "io.statefun.types/bool" });
+    await open("#ids/home/meter/house");
+    await page.getByRole("button", { name: "Edit power" }).click();
+    await page.getByRole("combobox", { name: "New value of power" }).selectOption({ label: "yes" });
+    await page.evaluate(() => dispatchEvent(new Event("resize")));
+    assert.equal(states.get("power").json, false);
+    await page.getByRole("button", { name: "Save" }).click();
+    await sees(page, "Changed. Before:");
+    assert.equal(states.get("power").json, true);
 });
 
 promise("an empty board says what will be there", { day: "first" }, async ({ page, open }) => {
@@ -528,7 +586,7 @@ promise("only a function that fails now has a broken arrow", { day: "trouble" },
     await open();
     assert.equal(await page.locator(".wire.broken").count(), 1);
     board.ids.get("home/bill/house").states.get("prices").json["off-peak"] = 0.21;
-    await sees(page, "78 set aside");
+    await sees(page, "78 dead letters");
     assert.equal(await page.locator(".wire.broken, .name.bad").count(), 0);
 });
 
@@ -667,11 +725,11 @@ promise("opening an id outside of the filter clears the filter", { day: "quiet" 
     await open("#ids/home/fridge");
     await page.getByRole("searchbox").fill("kitchen");
     await sees(page, "1 fridge id with");
-    await page.getByRole("link", { name: "kitchen fridge" }).click();
+    await page.getByRole("link", { name: "fridge/kitchen" }).click();
     await sees(page, "Why did it do that?");
     assert.deepEqual(await filter(), ["kitchen", "home/fridge"]);
     await open("#ids/home/bill/house");
-    await page.locator(".ids [aria-current]", { hasText: "house bill" }).waitFor();
+    await page.locator(".ids [aria-current]", { hasText: "bill/house" }).waitFor();
     assert.deepEqual(await filter(), ["", ""]);
 });
 
@@ -700,7 +758,7 @@ promise("the table fills the window, and has units and numbers aligned right", {
         assert.deepEqual(await alignments(page, row), [false, true, true, false, true, true]);
     }
     assert.deepEqual((await page.evaluate(faults, CONTRAST_MIN)).faint, []);
-    await page.getByRole("link", { name: "m1 meter" }).click();
+    await page.getByRole("link", { name: "meter/m1", exact: true }).click();
     await page.locator(".one .state", { hasText: /^litres7L/ }).waitFor();
     await page.locator(".ids li", { hasText: "litres7 L" }).waitFor({ state: "attached" });
 
@@ -739,7 +797,7 @@ promise("the search and the order survive a reload, also of an opened id", { day
     await isRestored();
     await page.reload();
     await isRestored();
-    await page.getByRole("link", { name: "m1998 meter" }).click();
+    await page.getByRole("link", { name: "meter/m1998" }).click();
     await sees(page, "Why did it do that?");
     await page.reload();
     await page.getByRole("link", { name: "All ids" }).click();

@@ -5,12 +5,11 @@
 const fs = require("fs");
 const { chromium } = require("playwright-core");
 const { Board } = require("./board");
-const { withHome } = require("./home");
+const { MACHINES, withHome } = require("./home");
 
 const VIEWS = [["now", "trouble", ""], ["quiet", "quiet", ""], ["first", "first", ""], ["ids", "trouble", "#ids"], ["one", "trouble", "#ids/home/fridge/garage"], ["why", "trouble", "#why/home/bill/house"],
     ["all-calls", "trouble", "#why"], ["letters", "trouble", "#letters"], ["boards", "trouble", "#boards"], ["hostile", "hostile", "#ids"], ["hostile-letters", "hostile", "#letters"], ["hostile-why", "hostile", "#why"],
     ["alone", "quiet", "#boards"], ["tangled", "tangled", ""], ["no-ids", "first", "#ids"]];
-const MACHINES = ["pump", "fan", "dryer", "washer", "charger", "inverter", "freezer", "oven", "sauna", "lift", "press", "mill"];
 const README = "docs/guide/page.png";
 const SCREENS = { desk: { width: 1280, height: 800 }, phone: { width: 390, height: 844 } };
 

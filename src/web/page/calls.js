@@ -1,9 +1,9 @@
-// The last calls in the view of one id.
+// The parts of a call that several views show, and the last calls in the view of one id.
 
 import { get, pathOf } from "./api.js";
 import { h } from "./dom.js";
-import { differences, inWords } from "./values.js";
-import { exactly, now, say, senderOf } from "./words.js";
+import { differences, inFull, inWords } from "./values.js";
+import { exactly, nameOf, now, number, say, senderOf, way } from "./words.js";
 
 const CALLS_MAX = 5;
 const CHANGES_MAX = 3;
@@ -23,17 +23,53 @@ export async function ask({ type, id }, lastMs, signal) {
 
 export function show({ type, id }) {
     if (known?.path !== `why/${pathOf(type, id)}`) return null;
-    return [h("h3", "Last calls"), known.calls.length ? known.calls.map(row) : h("p.state", "None")];
+    const rows = known.calls.map((call) => ({ call, element: row(call) }));
+    return [h("h3", "Last calls"), rows.length ? foldIdle(rows) : h("p.state", "None")];
 }
 
-function row({ at_ms: at, method, message, from, changes, failed, refused, skipped }) {
+function row(call) {
+    const { at_ms: at, from, changes, failed, refused, skipped } = call;
     const problem = failed ?? refused ?? skipped;
-    const changed = changes.flatMap(({ name, was, now: after }) => differences(was, after).map(([part, , word]) => [part || name, word]));
     const outcome = problem == null
-        ? changed.slice(0, CHANGES_MAX).map(([name, word]) => h("span", h("i", name), word ?? "cleared"))
+        ? changedParts(changes).slice(0, CHANGES_MAX).map(([name, , word]) => h("span", h("i", name), word ?? "cleared"))
         : h("span.need", failed == null ? "Not handled: " : "Failed: ", say(problem));
     return h("div.state.recent",
         h("time.soft", exactly(at)),
-        h("div", method ? `${method}(${inWords(message)})` : inWords(message), " ", h("small.soft", senderOf(from)),
-            h("div.pairs.small", outcome)));
+        h("div", received(call), " ", h("small.soft", senderOf(from)), h("div.pairs.small", outcome)));
 }
+
+/** Whether a call has succeeded without any effect. */
+const isIdle = (call) => call != null
+    && (call.failed ?? call.refused ?? call.skipped ?? call.unread) == null
+    && !call.sent.length && !call.cancelled?.length && !call.left_out
+    && call.changes.every((change) => change.is_unchanged);
+
+/** Returns the elements of `rows`, in which each run of idle calls is folded. A row may have no `call`. */
+export function foldIdle(rows) {
+    const runs = [];
+    for (const [i, row] of rows.entries()) {
+        if (isIdle(row.call) && isIdle(rows[i - 1]?.call)) runs.at(-1).push(row);
+        else runs.push([row]);
+    }
+    return runs.map((run) => (run.length === 1 ? run[0].element : folded(run)));
+}
+
+const folded = (run) => h("details.idle", { key: `idle ${run[0].element.key}` },
+    h("summary", `${number(run.length)} calls without any effect, ${exactly(run.at(-1).call.at_ms)} to ${exactly(run[0].call.at_ms)}`),
+    run.map(({ element }) => element));
+
+export const received = ({ method, message }) => (method ? `${method}(${inWords(message)})` : inWords(message));
+
+/** A state's name, and the entry's key if it is a table. */
+export const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : name);
+
+/** Lists what these writes have changed, as `[name, was, now]`. */
+export const changedParts = (changes) =>
+    changes.flatMap((change) => differences(change).map(([part, was, after]) => [part || placeOf(change), was, after]));
+
+export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " ",
+    after == null ? "cleared" : [was != null && `${was} → `, h("strong", after)]);
+
+export const causeRow = (cause) => h("li", h("time", exactly(cause.at_ms)), " ",
+    h("a", { href: way("why", cause.type, cause.id) }, nameOf(cause)), " received ",
+    h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from));

@@ -1,4 +1,5 @@
-// The Ids view: a searchable list of all ids or a table of one function's, and the selected id beside it.
+// The view Objects, or Ids without a class: a searchable list of all ids or a table of one function's, and
+// the selected id beside it.
 
 import { get } from "./api.js";
 import { h } from "./dom.js";
@@ -6,7 +7,7 @@ import * as one from "./one.js";
 import { testMessage } from "./send.js";
 import * as table from "./table.js";
 import { pairs } from "./values.js";
-import { ago, many, now, number, quoted, saySentence, sentence, typeName, way } from "./words.js";
+import { ago, asDeadLetters, many, nounOf, now, number, prefixOf, quoted, saySentence, sentence, typeName, way } from "./words.js";
 
 const ROWS = 50;
 /** The most ids that the API returns at once. Beyond that, the user must narrow the search. */
@@ -29,7 +30,9 @@ const question = () => `${kind} ${query}`;
 const tableType = () => list.type ?? (list.types.length === 1 ? list.types[0] : null);
 
 export default {
-    name: "Ids",
+    get name() {
+        return sentence(`${nounOf()}s`);
+    },
     command: ({ type, id }) => `fogfun state ${id == null ? "list" : `get ${type} ${quoted(id)}`}`,
     enter(page) {
         const { parameters } = page;
@@ -63,7 +66,7 @@ export default {
         h("h1", headline()),
         list?.lacks && h("p.need", saySentence(sentence(list.lacks))),
         isEmpty()
-            ? h("p.lead", "An id appears with its first message. In most modules the id comes from the topic: ",
+            ? h("p.lead", `An ${nounOf()} appears with its first message. In most modules the id comes from the topic: `,
                 "a message on home/kitchen/temperature is for the id “kitchen”.")
             : search(page),
         page.id == null && testMessage(page),
@@ -101,9 +104,9 @@ function remember(page) {
 const isEmpty = () => list?.asked === question() && !list.ids.length && !list.lacks && !query && !kind;
 
 function headline() {
-    if (!list) return "Ids";
+    if (!list) return sentence(`${nounOf()}s`);
     const { ids, next, matches } = list;
-    const what = kind ? `${typeName(kind)} id` : "id";
+    const what = kind ? `${typeName(kind)} ${nounOf(kind)}` : nounOf();
     const count = next ? `More than ${number(matches)} ${what}s` : ids.length || query ? many(matches, what) : `No ${what}s yet`;
     if (list.asked !== question()) return "Searching …";
     if (query) return `${count} with “${query}”`;
@@ -129,6 +132,7 @@ const search = (page) => h("div.find", { key: `find ${replaced}`, role: "search"
 function found(page) {
     const { ids, next, matches, classes } = list;
     const type = page.id == null ? tableType() : null;
+    const noun = nounOf(kind);
     const more = () => {
         rows = Math.min(ROWS_MAX, rows * 3);
         page.ask();
@@ -140,8 +144,8 @@ function found(page) {
         remember(page);
     };
     const end = ids.length > 0 && (next || ids.length < matches) && h("p.small.soft.end",
-        `Only ${many(ids.length, "id is", "ids are")} shown. `,
-        next && `Only ${number(matches)} were sorted, so other ids may belong between them. `,
+        `Only ${many(ids.length, `${noun} is`, `${noun}s are`)} shown. `,
+        next && `Only ${number(matches)} were sorted, so others may belong between them. `,
         rows < ROWS_MAX
             ? h("button.plain", { onclick: more }, "Show more")
             : "Search for a part of an id or a value to find the others.");
@@ -149,19 +153,19 @@ function found(page) {
     return [
         h("ul.ids", ids.map((entry) => row(entry, classes[entry.type], page))),
         !ids.length && next && [
-            h("p.soft", "No match yet. Only some of the ids have been searched."),
+            h("p.soft", `No match yet. Only some of the ${noun}s have been searched.`),
             h("button.plain.small", { onclick: () => { after = next; page.ask(); } }, "Continue searching"),
         ],
-        !ids.length && !next && h("p.soft", after ? "No match in the remaining ids." : "No id or state matches."),
+        !ids.length && !next && h("p.soft", after ? `No match in the remaining ${noun}s.` : `No ${noun} or state matches.`),
         end,
     ];
 }
 
 const row = ({ type, id, last_ms: last, trouble, states }, ofClass, page) => h("li", { key: `${type}/${id}` },
     h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
-        h("span.id", h("strong", h("bdi", id)), " ", h("span.soft", typeName(type))),
+        h("span.id", h("span.soft", prefixOf({ type, id })), h("strong", h("bdi", id))),
         h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ cell }) => cell) : states).map(summary)),
-        h("span.when.small" + (trouble ? ".need" : ".soft"), trouble || (last ? ago(last) : ""))));
+        h("span.when.small" + (trouble ? ".need" : ".soft"), asDeadLetters(trouble) || (last ? ago(last) : ""))));
 
 /** Summarises a state: an object by its fields, and any other as its cell. */
 const summary = (state) => {

@@ -3,8 +3,9 @@
 import { get } from "./api.js";
 import { h, svg } from "./dom.js";
 import { flow } from "./flow.js";
+import { clientLink } from "./listener.js";
 import { inWords } from "./values.js";
-import { bytes, clock, few, many, nameOf, number, say, saySentence, span, until, way, now as boardTime } from "./words.js";
+import { asDeadLetters, bytes, clock, few, many, nameOf, number, say, saySentence, span, until, way, now as boardTime } from "./words.js";
 
 const MINUTE_MS = 60_000;
 /** Samples in a full chart: ten minutes. */
@@ -17,7 +18,6 @@ let timers = null;
 
 /** The clients in the short list. The node sends those with losses or queues first. */
 const CLIENTS_SHOWN = 5;
-let showsAllClients = false;
 
 export default {
     name: "Now",
@@ -29,10 +29,11 @@ export default {
         h("h1", page.lost ? `${page.now.board} does not answer` : page.now.headline),
         page.lost && h("p.lead", { role: "alert" }, page.lost),
         page.now.needs.length > 0 && h("ul.needs", page.now.needs.map(need)),
+        page.now.listener?.unrouted > 0 && unrouted(page.now.listener),
         page.now.sites && h("p.lead", h("a", { href: "#sites" }, say(page.now.sites))),
         page.now.try ? first(page.now.try) : rates(page.now.rates),
         flow(page.now.flow, page),
-        page.now.listener && clients(page.now.listener, page),
+        page.now.listener && clients(page.now.listener),
         h("section.halves", waits(page), board(page.now)),
     ],
 };
@@ -40,10 +41,15 @@ export default {
 const LINKS = { why: "See why", ids: "Open its state", letters: "See the messages", boards: "See the boards", sites: "See the sites" };
 
 const need = ({ headline, detail, advice, since_ms: since, link, command }) => h("li",
-    h("div", h("strong", saySentence(headline)), " ",
+    h("div", h("strong", saySentence(asDeadLetters(headline))), " ",
         h("span", since && `Since ${clock(since)}. `, advice && say(advice), !link && command && [" ", h("code", command)]),
         detail && h("p.small.soft", say(detail))),
     link && h("a", { href: `#${link}` }, LINKS[link.split("/")[0]] ?? "See it"));
+
+/** A note, and no problem: a record without a receiver is often a misspelt topic, but may be intended. */
+const unrouted = ({ unrouted: count, unrouted_topic: topic, nearest_topic: nearest }) => h("p.said",
+    `${many(count, "message")} reached no function and no subscriber, the last on `, say(topic), ".",
+    nearest && [" The most similar topic of a function is ", h("q", nearest), "."]);
 
 const first = (command) => h("div.first",
     h("p.lead", "No message has arrived yet. To send one, use ", h("a", { href: "#ids" }, "the form for test messages"), " or run:"),
@@ -84,23 +90,19 @@ function roundedUp(value) {
     return power * [1, 2, 5, 10].find((factor) => value <= factor * power);
 }
 
-function clients({ connected, absent, queued, dropped, retained, clients: listed }, page) {
-    const all = () => {
-        showsAllClients = true;
-        page.ask();
-    };
+function clients({ connected, absent, queued, dropped, retained, clients: listed }) {
     const row = ({ id, user, address, queued: waiting, dropped: lost }) => h("tr", { key: id },
-        h("td", h("bdi", id), user != null && [" ", h("bdi.soft", user)]),
+        h("td", clientLink({ id, user })),
         h("td.soft", address ?? "absent"),
         h("td", waiting > 0 && `${number(waiting)} queued`, " ", lost > 0 && h("span.need", `${number(lost)} dropped`)));
-    const shown = showsAllClients ? listed : listed.slice(0, CLIENTS_SHOWN);
-    const counts = Object.entries({ absent, queued, dropped, retained }).filter(([, count]) => count > 0);
+    const counts = Object.entries({ absent, queued, dropped }).filter(([, count]) => count > 0);
     return h("section",
         h("h2", `${many(connected, "client")} connected `,
             h("small.soft", counts.map(([what, count]) => `${number(count)} ${what}`).join(", "))),
-        h("table.clients", h("tbody", shown.map(row))),
-        shown.length < listed.length && h("button.plain.small", { onclick: all },
-            `Show ${listed.length < connected + absent ? "the first" : "all"} ${number(listed.length)}`));
+        h("table.clients", h("tbody", listed.slice(0, CLIENTS_SHOWN).map(row))),
+        h("p.row.small.links",
+            connected + absent > 0 && h("a", { href: "#clients" }, "All clients and their subscriptions"),
+            retained > 0 && h("a", { href: "#retained" }, `${number(retained)} retained`)));
 }
 
 function waits(page) {
@@ -140,6 +142,7 @@ const board = ({ board: name, started_ms: started, version, card, memory, commit
         commit.median_ms != null && h("p", `Messages are stored in ${number(commit.median_ms)} ms `,
             h("span.soft", `${number(commit.longest_ms)} ms at worst`)),
         processes?.map(({ name, state }) => h("p", h("code", name), " ", h("span.soft", state))),
+        processes?.length > 0 && h("p", h("a", { href: "#programs" }, "What the programs have printed")),
         h("p", `Running for ${span(boardTime() - started)} `, h("span.soft", `FogFun ${version}`))));
 
 /** Ten years: any disk is replaced earlier for other reasons. */

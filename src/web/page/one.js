@@ -3,24 +3,31 @@
 import { change, get, pathOf } from "./api.js";
 import * as calls from "./calls.js";
 import { h } from "./dom.js";
+import * as lastChange from "./changes.js";
 import { testMessage } from "./send.js";
 import { fieldsOf } from "./table.js";
-import { inFull, inWords, pairs } from "./values.js";
-import { ago, clock, many, number, quoted, saySentence, senderOf, sentence, typeName, until, way, withData } from "./words.js";
+import { choiceOf, inFull, inWords, labelled, pairs, plainOf } from "./values.js";
+import { ago, asDeadLetters, clock, many, nounOf, number, prefixOf, quoted, saySentence, senderOf, sentence, until, way, withData } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
 const PARTS_MAX = 40;
 /** A class notes in such a state what it has published. */
 const PUBLISHED = "_published_";
-/** Selects the text field of the editor. The form of a test message has one too. */
-const EDITOR = ".state textarea";
+/** Selects the control of the editor. The form of a test message has such controls too. */
+const EDITOR = ".state :is(textarea, select)";
+const BOOL_TYPE = "io.statefun.types/bool";
+/** The choices of a bool that no class declares. */
+const BOOLS = [{ label: "no", value: false, text: "false" }, { label: "yes", value: true, text: "true" }];
 
 /** The board's last answer, with the id's path. */
 let known = null;
 /** The tables of which all entries are shown, by their paths. */
 const unfolded = new Set();
-/** The open editor: `{ path, was, wrong, isSaving }`. `was` is the stored text, `wrong` an error message. */
+/**
+ * The open editor: `{ path, was, wrong, isSaving, choices, chosen }`. `was` is the stored text, `wrong` an
+ * error message, and `chosen` an index into `choices`, if the state has any.
+ */
 let editing = null;
 /** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
 let outcome = null;
@@ -40,17 +47,17 @@ export async function ask(page, signal) {
 /** `ofClass` describes the class of the id's function type, if it has one. `listed` is the list's type. */
 export function show(page, ofClass, listed) {
     const title = h("div.head",
-        h("h2", h("bdi", page.id), " ", h("span.soft", typeName(page.type))), h("a.small", { href: way("ids", listed) }, "All ids"));
+        h("h2", h("span.soft", prefixOf(page)), h("bdi", page.id)), h("a.small", { href: way("ids", listed) }, `All ${nounOf(listed)}s`));
     if (known?.path !== `state/${pathOf(page.type, page.id)}`) return h("div.one", { key: "asked" }, title);
     const { states, timers, waiting, last_ms: last, trouble, waiting_count: count } = known;
     const fields = ofClass && states.length ? fieldsOf(ofClass, states) : [];
     const others = states.filter(({ name }) => !fields.some((field) => field.name === name) && !(ofClass && name.startsWith(PUBLISHED)));
     return h("div.one", { key: known.path }, title,
-        h("p.soft", trouble && h("span.need", saySentence(sentence(trouble)), " "), last && `Last message ${ago(last)}. `,
+        h("p.soft", trouble && h("span.need", saySentence(sentence(asDeadLetters(trouble))), " "), last && `Last message ${ago(last)}. `,
             h("a", { href: way("why", page.type, page.id) }, "Why did it do that?")),
         testMessage(page),
         outcome?.path === known.path && h("p.said", { role: "status" }, outcome.said),
-        h("h3", "State"),
+        h("h3", "State", states.length > 0 && ". Click a name to see its last change."),
         states.length ? [...fields, ...others].map((state) => stateRow(state, page)) : h("p.state", "None"),
         h("h3", "Timers"),
         known.lacks && h("p.need", saySentence(sentence(known.lacks))),
@@ -72,7 +79,7 @@ function timerRow({ due_ms: due, value, from, key }, page) {
         page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: cancel }, "Cancel"));
 }
 
-const moreTimers = (page) => h("p.state.soft", "This id may have later timers. To list them, run ",
+const moreTimers = (page) => h("p.state.soft", `This ${nounOf(page.type)} may have later timers. To list them, run `,
     h("code", withData(`fogfun timers ${page.type} ${quoted(page.id)}`, page)), ".");
 
 function removal(ofClass, page) {
@@ -112,14 +119,15 @@ function stateRow(state, page) {
     const note = outcome?.path === path && h("small", { role: "status" }, outcome.said, " ",
         outcome.undo && [h("code", short(outcome.before)), " ", h("button.plain", { onclick: outcome.undo }, "Undo")]);
     return h("div.state", { key: path },
-        h("span.soft", label),
+        h("span.soft", lastChange.button(state, page)),
         h("div.pairs",
-            entries ? tableOf(state, path, page) : pairs(value, PARTS_MAX),
+            entries ? tableOf(state, path, page) : pairs(labelled(value, state.choices), PARTS_MAX),
             unit && value && value.text !== "null" && h("span.unit.soft", unit),
             expires && h("small.soft", `expires ${until(expires)}, at ${clock(expires)}`),
             note),
         !entries && page.mayChange && h("button.plain.small",
-            { "aria-label": `Edit ${label}`, "data-path": path, onclick: () => edit(path, state, page) }, "Edit"));
+            { "aria-label": `Edit ${label}`, "data-path": path, onclick: () => edit(path, state, page) }, "Edit"),
+        lastChange.show(state, page));
 }
 
 function tableOf({ entries, is_all: isAll }, path, page) {
@@ -141,9 +149,10 @@ function tableOf({ entries, is_all: isAll }, path, page) {
 async function edit(path, state, page) {
     try {
         const { value } = state.isDefault ? state : await get(path);
-        if (value == null) editing = { path, was: null, wrong: "" };
-        else if (value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
-        else editing = { path, was: value.text, wrong: "" };
+        const choices = state.choices ?? (value?.type === BOOL_TYPE ? BOOLS : null);
+        const chosen = choices?.indexOf(choiceOf(choices, plainOf(value)));
+        if (value && value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
+        else editing = { path, was: value?.text ?? null, wrong: "", choices, chosen };
     } catch (error) {
         outcome = { path, said: told(error) };
     }
@@ -156,7 +165,7 @@ const told = (error) => (error.status ? error.message : "The board does not answ
 const short = (text) => (text.length <= 400 ? text : `${text.slice(0, 400)}…`);
 
 function editor(name, page) {
-    const { path, was, wrong } = editing;
+    const { path, was, wrong, choices } = editing;
     const close = () => {
         editing = null;
         page.draw();
@@ -167,20 +176,27 @@ function editor(name, page) {
         const open = editing;
         if (open.isSaving) return;
         open.isSaving = true;
-        await save(path, find(EDITOR).value, was, page);
+        await save(path, choices ? choices[open.chosen].text : find(EDITOR).value, was, page);
         open.isSaving = false;
     };
+    const control = { "aria-label": `New value of ${name}`, "aria-describedby": "wrong" };
     return h("div.state", { key: `${path} edited` },
         h("span.soft", name),
         h("span.small.soft", "current value: ", h("code", short(was ?? "nothing"))),
         h("form", { onsubmit: submit },
-            h("textarea", {
-                rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false",
-                "aria-label": `New value of ${name}`, "aria-describedby": "wrong", onkeydown: saveOnEnter,
-            }),
+            choices
+                ? choiceField(control)
+                : h("textarea", { ...control, rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false", onkeydown: saveOnEnter }),
             h("p.small.need", { id: "wrong", role: "alert" }, wrong),
             h("div.row", h("button.main", "Save"), h("button", { type: "button", onclick: close }, "Cancel"),
-                h("small.soft", "The next message sees the new value. Shift+Enter starts a new line."))));
+                h("small.soft", "The next message sees the new value.", !choices && " Shift+Enter starts a new line."))));
+}
+
+/** Nothing is selected if the stored value is none of the choices. The form then waits for a choice. */
+function choiceField(control) {
+    const onchange = (event) => { editing.chosen = event.target.selectedIndex; };
+    return h("div.fields", h("select", { ...control, required: true, value: editing.chosen, onchange },
+        editing.choices.map(({ label }, i) => h("option", { value: i }, label))));
 }
 
 /** Enter saves a text of one line. In a longer text, it starts a new line. */
@@ -199,11 +215,12 @@ async function save(path, text, was, page) {
         const said = warning ? `Changed, but ${warning}.` : "Changed.";
         outcome = { path, said: undo ? `${said} Before:` : said, before: was, undo };
         editing = null;
+        lastChange.close();
         await page.ask();
     } catch (error) {
         const now = error.status === 409 ? error.answer.now?.text : null;
         if (!editing) outcome = { path, said: told(error) };
-        else if (now != null) editing = { path, was: now, wrong: "The value changed while you were editing. Check the current value above, then save again to overwrite it." };
+        else if (now != null) editing = { ...editing, isSaving: false, was: now, wrong: "The value changed while you were editing. Check the current value above, then save again to overwrite it." };
         else editing.wrong = told(error);
     }
     page.draw();

@@ -2,11 +2,14 @@
 
 import { get, keepAsking, Refused } from "./api.js";
 import { h, update } from "./dom.js";
-import { exactly, number, setClock, setTypes, weekdayAndTime, withData, now as boardTime } from "./words.js";
+import { exactly, number, saySentence, sentence, setClock, setTypes, weekdayAndTime, withData, now as boardTime } from "./words.js";
 import boards from "./boards.js";
+import * as lastChange from "./changes.js";
 import ids from "./ids.js";
 import letters from "./letters.js";
+import { clients, retained } from "./listener.js";
 import now from "./now.js";
+import programs from "./programs.js";
 import sites from "./sites.js";
 import why from "./why.js";
 
@@ -16,7 +19,7 @@ import why from "./why.js";
  * the optional `enter` whenever the route changes, with the name of the previous view. A view with
  * `isOffered` has a link only while that returns true.
  */
-const VIEWS = { now, sites, ids, why, letters, boards };
+const VIEWS = { now, sites, ids, why, letters, boards, retained, clients, programs };
 /** The longest pause between polls of the status, so that one slow answer does not freeze the page. */
 const NOW_PAUSE_MS_MAX = 5000;
 
@@ -47,7 +50,7 @@ const askNow = keepAsking(async (signal) => {
         page.now = answer;
         page.lost = null;
         setClock(answer.time_ms);
-        setTypes(answer.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice(3)));
+        setTypes(answer.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice(3)), answer.classes);
     } catch (error) {
         if (signal.aborted) return;
         const advice = error.status === 401
@@ -87,7 +90,7 @@ function draw() {
         // The Now view reports an outage in its headline instead.
         page.lost && !(page.now && view === now) && h("p.alarm", { role: "alert", key: "lost" },
             h("strong", `${page.now?.board ?? location.hostname} does not answer.`), ` ${page.lost}`),
-        !page.lost && page.refused && h("p.alarm", { role: "alert", key: "refused" }, page.refused),
+        !page.lost && page.refused && h("p.alarm", { role: "alert", key: "refused" }, saySentence(sentence(page.refused))),
         page.now && view.show(page)));
 }
 
@@ -100,6 +103,7 @@ function follow() {
     page.id = id ?? null;
     page.parameters = new URLSearchParams(parameters);
     page.refused = null;
+    lastChange.close();
     VIEWS[page.view].enter?.(page, before);
     draw();
     page.ask();

@@ -6,13 +6,13 @@ import { now } from "./words.js";
 const PAGE_CALLS = 50;
 /** The most calls that the API returns at once. */
 const ANSWER_CALLS_MAX = 500;
-const SEARCH_MS_MAX = 120_000;
+export const SEARCH_MS_MAX = 120_000;
 /** How far a poll looks behind the previous one, because a call enters the journal only with its commit. */
 const COMMIT_MS_MAX = 60_000;
 
 const parse = (time) => (time ? new Date(time).getTime() : null);
 const onBoard = (deviceMs) => deviceMs + now() - Date.now();
-const explain = (error) => (error.status ? error.message : "The board did not answer.");
+export const explain = (error) => (error.status ? error.message : "The board did not answer.");
 
 export class Search {
     /** The answer on screen. It changes only on request, so that rows stay put while the user reads. */
@@ -47,8 +47,8 @@ export class Search {
         this.#running = new AbortController();
         const { signal } = this.#running;
         const { order, skip, newer } = cursor;
-        // With `since`, the series of the first page cover all pages.
-        const kept = newer && this.query.since != null ? this.shown.series : null;
+        // With `since`, the charts of the first page cover all pages.
+        const kept = newer && this.query.since != null ? this.shown.charts : null;
         const query = { ...this.query, until_order: order, max: skip + PAGE_CALLS, series: this.address && !kept ? 1 : null };
         const beginMs = Date.now();
         this.isBusy = true;
@@ -61,7 +61,8 @@ export class Search {
             ]);
             if (signal.aborted) return;
             const calls = answer.calls.slice(skip);
-            this.shown = { ...answer, calls, cursor, series: kept ?? answer.series ?? [], timer: state?.timers?.[0] };
+            const charts = kept ?? { series: answer.series ?? [], steps: answer.steps ?? [], ofClass: answer.class };
+            this.shown = { ...answer, calls, cursor, charts, states: state?.states ?? [], timer: state?.timers?.[0] };
             this.generation += 1;
             this.hasNewer = newer != null;
             this.#knownMs = query.find ? onBoard(beginMs) : calls[0]?.at_ms ?? query.since ?? 0;

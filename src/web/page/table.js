@@ -2,7 +2,7 @@
 // searches and sorts the rows.
 
 import { h } from "./dom.js";
-import { ago, typeName, way } from "./words.js";
+import { ago, asDeadLetters, prefixOf, way } from "./words.js";
 
 /** The order of a table until the user chooses another. `name` is that of a state, or `id`. */
 export const BY_ID = { name: "id", isDescending: false };
@@ -18,6 +18,7 @@ export const fieldsOf = ({ fields }, states) => fields.map((field) => ({
     name: field.state,
     label: field.name,
     unit: field.unit,
+    choices: field.choices,
     isNumber: NUMBER_KINDS.includes(field.kind),
     ...states.find(({ name }) => name === field.state) ?? { value: field.default, cell: field.default_cell, isDefault: true },
 }));
@@ -50,11 +51,11 @@ function head({ name, label, isNumber }, order, sort) {
 }
 
 function row({ type, id, last_ms: last, trouble, states }, columns) {
-    const link = h("a", { href: way("ids", type, id), "aria-label": `${id} ${typeName(type)}` }, h("strong", h("bdi", id)));
+    const link = h("a", { href: way("ids", type, id), "aria-label": prefixOf({ type, id }) + id }, h("strong", h("bdi", id)));
     return h("tr", { key: id },
         h("td", link),
         columns.map((column) => td({ ...column, ...states.find(({ name }) => name === column.name) })),
-        h(trouble ? "td.small.need" : "td.small.soft", trouble || (last ? ago(last) : "")));
+        h(trouble ? "td.small.need" : "td.small.soft", asDeadLetters(trouble) || (last ? ago(last) : "")));
 }
 
 const td = (state) => h(state.isNumber ? "td.number" : "td", { title: state.cell?.length > LETTERS_SHORT && state.cell }, cellOf(state));

@@ -10,48 +10,83 @@ const COMPARED_MAX = 1000;
 const TEXT_MAX = 80;
 const STRING_TYPE = "io.statefun.types/string";
 
-/** `"kWh 0.021, tariff off-peak"` */
-export const inWords = (value) => {
-    const { parts, more } = partsOf(value, 4);
-    return parts.map(([name, word]) => (name ? `${name} ${word}` : word)).join(", ") + (more ? " …" : "");
-};
+/** A message or a result: `"kWh 0.021, heating false"` */
+export const inWords = (value) => summary(value, sentWord);
+
+/** A state: `"kWh 0.021, heating no"` */
+export const inState = (value) => summary(value, stateWord);
+
+function summary(value, word) {
+    const { parts, more } = partsOf(value, 4, word);
+    return parts.map(([name, text]) => (name ? `${name} ${text}` : text)).join(", ") + (more ? " …" : "");
+}
 
 /** Each part with its name: `last 4.6  mean 4.7`. */
 export function pairs(value, partsMax = PARTS_MAX) {
-    const { parts, more } = partsOf(value, partsMax);
+    const { parts, more } = partsOf(value, partsMax, stateWord);
     return [
         parts.map(([name, word]) => h("span", name && h("i", name), word)),
         more && h("span.soft", "and more"),
     ];
 }
 
+/** Finds the choice of a bool or an enum that has this value in JSON. */
+export const choiceOf = (choices, plain) => choices?.find(({ value }) => JSON.stringify(value) === JSON.stringify(plain));
+
+/** A value in JSON, which is null for a state that is not stored. */
+export const plainOf = (value) => (value == null ? null : "json" in value ? value.json : value.text);
+
+/** Lets a summary show the value by the name of its choice, if it has one. */
+export function labelled(value, choices) {
+    const choice = choiceOf(choices, plainOf(value));
+    return choice ? { ...value, call: choice.label } : value;
+}
+
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
 export const inFull = (value) => (value == null ? "nothing" : (value.text ?? value.bytes ?? "") + (value.is_cut ? " …" : ""));
 
-/** Lists the changed parts: `[["last", "4.6", "4.9"], …]`. A missing old or new part is null. */
-export function differences(was, now) {
-    const whole = [["", was && inWords(was), now && inWords(now)]];
-    if (!was || !now) return whole;
-    const [before, after] = [was, now].map((value) => new Map(partsOf(value, COMPARED_MAX).parts));
-    // A value without named parts, such as `{}`, cannot be compared part by part.
-    if (before.has("") !== after.has("")) return whole;
+/**
+ * Lists the parts that a write has changed: `[["last", "4.6", "4.9"], …]`. A missing old or new part is null.
+ * The node judges whether anything has changed, because it has the whole and exact values.
+ */
+export function differences({ was, now, is_unchanged: isUnchanged }) {
+    if (isUnchanged) return [];
+    const whole = [["", ...toldApart([was ?? undefined, now ?? undefined], inState, inFull)]];
+    if (![was, now].every((value) => value?.json instanceof Object && !value.call)) return whole;
+
+    const [before, after] = [was, now].map(({ json }) => new Map(firstOf(leaves(json, ""), COMPARED_MAX)));
+    // A value without named parts, such as `{}` or a list, cannot be compared part by part.
+    if ([before, after].some((parts) => !parts.size || parts.has(""))) return whole;
     const names = new Set([...before.keys(), ...after.keys()]);
-    const changed = [...names].filter((name) => before.get(name) !== after.get(name));
-    return changed.map((name) => [name, before.get(name) ?? null, after.get(name) ?? null]);
+    const changed = [...names].filter((name) => JSON.stringify(before.get(name)) !== JSON.stringify(after.get(name)));
+    const told = (name) => [name, ...toldApart([before.get(name), after.get(name)], (part) => leafWord(part, stateWord), JSON.stringify)];
+    return changed.length ? changed.map(told) : whole;
 }
 
-function partsOf(value, partsMax) {
+/** Formats an old and a new value, or `undefined` as null. It uses `exact` if `rounded` makes them equal. */
+function toldApart(values, rounded, exact) {
+    const [was, now] = values.map((value) => (value === undefined ? null : rounded(value)));
+    return was === now && was != null ? values.map((value) => cut(exact(value))) : [was, now];
+}
+
+function firstOf(items, count) {
+    const first = [];
+    for (const item of items) {
+        if (first.length === count) break;
+        first.push(item);
+    }
+    return first;
+}
+
+function partsOf(value, partsMax, word) {
     if (value == null) return { parts: [["", "nothing"]], more: false };
     const { json, text, bytes: base64, call } = value;
     if (call) return { parts: [["", cut(call)]], more: false };
     if (text === "" && value.type !== STRING_TYPE) return { parts: [["", "no value"]], more: false };
     if (json != null && typeof json === "object") {
-        const parts = [];
-        for (const part of leaves(json, "")) {
-            if (parts.length === partsMax) return { parts, more: true };
-            parts.push(part);
-        }
-        return parts.length ? { parts, more: false } : { parts: [["", Array.isArray(json) ? "an empty list" : "empty"]], more: false };
+        const found = firstOf(leaves(json, ""), partsMax + 1);
+        const parts = found.slice(0, partsMax).map(([name, part]) => [name, leafWord(part, word)]);
+        return parts.length ? { parts, more: found.length > partsMax } : { parts: [["", Array.isArray(json) ? "an empty list" : "empty"]], more: false };
     }
     if (json == null && text == null) return { parts: [["", many(base64Length(base64 ?? ""), "byte")]], more: false };
     return { parts: [["", word(json ?? text, text)]], more: value.is_cut };
@@ -61,20 +96,30 @@ function partsOf(value, partsMax) {
 function* leaves(json, way) {
     for (const name in json) {
         if (Array.isArray(json)) {
-            yield [way, json.length <= PARTS_MAX ? cut(json.map((item) => word(item)).join(", ")) : many(json.length, "entry", "entries")];
+            yield [way, json];
             return;
         }
         const inner = json[name];
         const path = way ? `${way} ${name}` : name;
         if (inner && typeof inner === "object" && Object.keys(inner).length) yield* leaves(inner, path);
-        else yield [path, word(inner)];
+        else yield [path, inner];
     }
 }
 
-/** `text` is exact where a number has more digits than JavaScript can hold. */
-function word(part, text) {
+function leafWord(part, word) {
+    if (!Array.isArray(part) || !part.length) return word(part);
+    return part.length <= PARTS_MAX ? cut(part.map((item) => word(item)).join(", ")) : many(part.length, "entry", "entries");
+}
+
+/** A state's bool is "yes" or "no", as in the cells of a table. */
+export function stateWord(part, text) {
     if (part === true) return "yes";
     if (part === false) return "no";
+    return sentWord(part, text);
+}
+
+/** `text` is exact where a number has more digits than JavaScript can hold. */
+function sentWord(part, text) {
     if (part === "") return "“”";
     if (typeof part === "number") return Number.isInteger(part) && !Number.isSafeInteger(part) ? text ?? String(part) : number(part);
     return cut(typeof part === "object" ? JSON.stringify(part) : String(part));

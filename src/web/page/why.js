@@ -1,10 +1,13 @@
 // The Why view: recorded calls of one id or of all ids, each with its causes, message and effects or error.
 
+import { causeRow, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
 import { h } from "./dom.js";
+import * as lastChange from "./changes.js";
 import { Search } from "./search.js";
 import { charts } from "./series.js";
-import { differences, inFull, inWords } from "./values.js";
-import { clock, day, exactly, few, many, nameOf, number, quoted, say, saySentence, senderOf, span, timeOfDay, typeName, until, way, withoutStatus } from "./words.js";
+import { fieldsOf } from "./table.js";
+import { inFull, inState, inWords } from "./values.js";
+import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, tidied, timeOfDay, typeName, until, way } from "./words.js";
 
 const NO_FILTER = { since: "", until: "", find: "" };
 /** The most changes and outputs in a collapsed row. The expanded row shows all. */
@@ -38,11 +41,12 @@ export default {
         return [
             h("h1", title(page)),
             isLatest && shown.calls.length > 0 && page.id != null && h("div", { key: "answer" }, answer(page, shown.calls)),
+            shown && fields(shown, page),
             form(page),
             h("p.small.soft.progress", { key: "progress", role: "status" },
                 isBusy ? "Searching …" : shown?.calls.length === 0 && "No recorded call matches.",
                 failure && [" ", h("span.need", failure.text), " ", h("button.plain", { onclick: failure.retry }, "Try again")]),
-            shown && [charts(shown), list(page)],
+            shown && [charts(shown.charts, shown.gaps), list(page)],
         ];
     },
 };
@@ -59,8 +63,16 @@ function start(page, fields) {
     search.load();
 }
 
-const title = (page) => (page.id == null ? "Calls of all ids" : ["Why did the ", h("span.asked", nameOf(page)), " do that?"]);
+const title = (page) => (page.id == null ? `Calls of all ${nounOf()}s` : ["Why did ", h("span.asked", nameOf(page)), " do that?"]);
 const forgotten = ({ since_ms: since }) => `Calls before ${exactly(since)} are not recorded.`;
+
+/** Offers the last change of each field, however many calls have followed it. */
+function fields({ states, charts: { ofClass } }, page) {
+    const all = ofClass ? fieldsOf(ofClass, []) : states;
+    return all.length > 0 && h("div", { key: "fields" },
+        h("p.row.links", h("span.soft", "Last change of"), all.map((field) => lastChange.button(field, page))),
+        all.map((field) => lastChange.show(field, page)));
+}
 
 function form(page) {
     const submit = (event) => {
@@ -84,7 +96,7 @@ function list(page) {
     const { calls, gaps, expired = [], cursor, has_more: hasMore } = shown;
     // The clock may have gone back, so the rows keep the order of the calls. The others lie between those.
     const rows = [
-        ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null)]),
+        ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null), call]),
         ...gaps.filter((gap) => gap.newer_calls >= cursor.skip).map((gap) => [gap.newer_calls - cursor.skip - 0.5, gapRow(gap)]),
         ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state)]),
     ];
@@ -96,7 +108,7 @@ function list(page) {
         hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: () => search.loadNewer() }, "Show newer"),
         h("div.cols", { "aria-hidden": "true" }, ["Time", "Message", "State changes", "Sent"].map((column) => h("span", column))),
         cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.at)} may be missing here. Search for a text to see them.`),
-        rows.sort(([a], [b]) => a - b).map(([, element]) => element),
+        foldIdle(rows.sort(([a], [b]) => a - b).map(([, element, call]) => ({ element, call }))),
         h("p.small.soft.end", { key: "end" }, hasMore && calls.length > 0
             ? h("button.plain", { onclick: earlier }, "Show earlier")
             : shown.since_ms != null && forgotten(shown)));
@@ -106,7 +118,7 @@ const gapRow = ({ from_ms: from, to_ms: to, cause, is_clock_step: isClockStep })
     ? h("p.gap", `The clock was set from ${exactly(from)} to ${exactly(to)}.`)
     : h("p.gap", h("strong", `Gap from ${exactly(from)} to ${exactly(to)}: `), saySentence(cause)));
 
-const expiryRow = (state) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", placeOf(state)), " has expired. It was ", inWords(state.was), ".");
+const expiryRow = (state) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", placeOf(state)), " has expired. It was ", inState(state.was), ".");
 
 /** Summarises whether the id works, with links to the next steps. */
 function answer(page, calls) {
@@ -134,17 +146,17 @@ function answer(page, calls) {
 }
 
 function row(call, key, page, isOpen) {
-    const { at_ms: at, changes, sent, failed, attempt } = call;
-    const told = changes.flatMap((change) => differences(change.was, change.now).map(([part, was, now]) => [part || placeOf(change), was, now]));
+    const { at_ms: at, changes, sent, cancelled, failed, attempt } = call;
     return h("details.call", { key, open: isOpen },
         h("summary",
             h("time", timeOfDay(at), h("small", day(at))),
             h("div", page.id == null && [h("strong", nameOf(call)), " "], call.batch_size > 1 && `a batch of ${number(call.batch_size)} messages, the last: `,
                 received(call), h("small", senderOf(call.from))),
-            h("div", first(told, change, "nothing changed")),
+            h("div", first(changedParts(changes), changeRow, "nothing changed")),
             failed != null
                 ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
                 : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"),
+                    cancelled?.length > 0 && h("small", `cancelled ${few(cancelled.length, "timer")}`),
                     call.unread && h("div.need", "Not read: ", say(call.unread)))),
         full(call, page));
 }
@@ -157,22 +169,14 @@ const first = (list, show, nothing) => [
     list.length > TOLD_MAX && h("small", `and ${few(list.length - TOLD_MAX, "more", "more")}`),
 ];
 
-/** A state's name, and the entry's key if it is a table. */
-const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : name);
-const change = ([name, was, now]) => h("p", h("span.soft", name), " ",
-    now == null ? "cleared" : [was != null && `${was} → `, h("strong", now)]);
-const received = ({ method, message }) => (method ? `${method}(${inWords(message)})` : inWords(message));
 /** A result at an MQTT egress is shown as its subscribers see it. */
 const published = (sent) => ({ ...sent, to: sent.topic ?? sent.to, value: sent.payload ?? sent.value });
 const out = ({ to, topic, value, delay_ms: delay }) => h("p", h("span.soft", "to "), h("strong", topic ?? typeName(to)), " ", inWords(value),
     delay != null && h("span.soft", ` in ${span(delay)}`));
 
-const causeRow = (cause) => h("li", h("time", exactly(cause.at_ms)), " ",
-    h("a", { href: way("why", cause.type, cause.id) }, nameOf(cause)), " received ",
-    h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from));
-
 function full(call, page) {
-    const { type, id, message, changes, causes, failed, took_us: took, note } = call;
+    const { type, id, message, causes, failed, took_us: took, note } = call;
+    const changes = call.changes.filter((change) => !change.is_unchanged);
     const sent = call.sent.map(published);
     const values = [
         ...[call, ...causes].map((one) => one.message),
@@ -187,9 +191,9 @@ function full(call, page) {
             ? changes.map((change) => h("div", h("span.soft", placeOf(change)), h("pre.was", inFull(change.was)), h("pre", inFull(change.now))))
             : h("p", "unchanged")),
         h("div", failed != null
-            ? [h("h3", "Why it failed"), h("pre", withoutStatus(failed))]
+            ? [h("h3", "Why it failed"), h("pre", tidied(failed))]
             : [h("h3", "Sent"), sent.length ? sent.map(({ to, value }) => h("pre", `${to} ${inFull(value)}`)) : h("p", "nothing")],
         took != null && h("p.soft", `took ${took < 1000 ? `${number(took)} µs` : `${number(took / 1000)} ms`}`),
-        page.id == null && h("a", { href: way("why", type, id) }, "All calls of this id")),
+        page.id == null && h("a", { href: way("why", type, id) }, `All calls of this ${nounOf(type)}`)),
         causes.length > 0 && h("div.causes", h("h3", "Caused by"), h("ol", causes.map(causeRow))));
 }

@@ -67,18 +67,27 @@ export function bytes(count) {
 
 /** Renders the parts of a text that are in backticks as quotations. */
 export function say(text) {
-    const parts = withoutStatus(text).split("`");
+    const parts = tidied(text).split("`");
     return parts.length % 2 ? parts.map((part, i) => (i % 2 ? h("q", part) : part)) : text;
 }
 /** Like `say`, and adds a full stop if the text has none. */
-export const saySentence = (text) => [say(text), /[.!?…]$/.test(withoutStatus(text)) ? "" : "."];
-/** Every exception of a function has this HTTP status, so it tells the reader nothing. */
-export const withoutStatus = (text) => text.replace(" (status 500)", "");
-export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+export const saySentence = (text) => [say(text), /[.!?…]$/.test(tidied(text)) ? "" : "."];
+/** Drops what tells the reader nothing: the HTTP status of every exception, and the module of `Reject`. */
+export const tidied = (text) => text.replace(" (status 500)", "").replace("fogfun.Reject: ", "Reject: ");
+/** Capitalises a text, unless it begins with a name, such as that of a topic or an exception. */
+export const sentence = (text) => (/^[a-z]+( |$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text);
+
+/** The node's labels and problems say "set aside", which scripts read. The manual's word is "dead letter". */
+export const asDeadLetters = (text) => text
+    ?.replace(/^(\d+) set aside$/, (_, count) => many(Number(count), "dead letter"))
+    .replace(/^(\d+) messages? of (.+?) (?:is|are) set aside/, (_, count, of) => `${many(Number(count), "dead letter")} of ${of}`);
 
 /** Function types whose short name is not unique. */
 let ambiguous = new Set();
-export function setTypes(types) {
+/** The function types that are classes. */
+let classes = [];
+export function setTypes(types, ofClasses = []) {
+    classes = ofClasses;
     const shorts = types.map(shortOf);
     ambiguous = new Set(types.filter((type) => shorts.indexOf(shortOf(type)) !== shorts.lastIndexOf(shortOf(type))));
 }
@@ -86,8 +95,13 @@ const shortOf = (type) => type.slice(type.indexOf("/") + 1);
 /** "fridge" for `example/fridge`, unless another function has the same short name. */
 export const typeName = (type) => (ambiguous.has(type) ? type : shortOf(type));
 
-/** "kitchen fridge"; an id keeps its own direction of writing. */
-export const nameOf = ({ type, id }) => [h("bdi", id), " ", typeName(type)];
+/** "object" for a class, and "id" for another function. Without a type, "object" if there is any class. */
+export const nounOf = (type) => ((type ? classes.includes(type) : classes.length > 0) ? "object" : "id");
+
+/** The "fridge/" of "fridge/kitchen". It is empty if the id would only repeat it. */
+export const prefixOf = ({ type, id }) => (id === typeName(type) ? "" : `${typeName(type)}/`);
+/** "fridge/kitchen"; an id keeps its own direction of writing. */
+export const nameOf = (address) => [prefixOf(address), h("bdi", address.id)];
 /** Describes a sender: `{ topic }`, `{ type, id }` with an optional `timer`, or `{}` for all else. */
 export const senderOf = (from) => {
     if (from.topic != null) return ["from ", h("bdi", from.topic)];

@@ -1,6 +1,8 @@
 """The application of the README's picture. Each name in MACHINES adds a class with eight outputs."""
 
 import os
+from enum import Enum
+from typing import Literal
 
 from fogfun import App, Field, Function, Output, Reject, on
 
@@ -44,6 +46,11 @@ class Boiler(Function, app=app, id="cellar"):
         self.power(bool(self.cold_rooms))
 
 
+class Mode(Enum):
+    ECO = 1
+    FULL = 2
+
+
 for machine in os.environ.get("MACHINES", "").split():
 
     class Machine(Function, app=app, name=machine):
@@ -54,8 +61,16 @@ for machine in os.environ.get("MACHINES", "").split():
         hours: float = Field(0.0, publish=machine + "/{id}/hours")
         starts: int = Field(0, publish=machine + "/{id}/starts")
         limit: int = Field(0, publish=machine + "/{id}/limit", settable=True)
+        heating: bool = False
+        is_clean: bool | None = None
+        mode: Mode = Mode.ECO
+        program: Literal["cotton", "wool"] | None = "cotton"
         alarm = Output(machine + "/{id}/alarm", str)
 
         @on(f"tele/{machine}/{{id}}")
         def measured(self, watts: float) -> None:
+            if watts > 1000 and not self.heating:
+                print(f"<b>{self.id}</b> heats with {watts} W")
             self.watts = watts
+            self.heating = watts > 1000
+            self.mode = Mode.FULL if self.heating else Mode.ECO

@@ -1,0 +1,63 @@
+// Two views of the node's own broker: its retained values, and its clients with their subscriptions.
+
+import { get } from "./api.js";
+import { h } from "./dom.js";
+import { inFull } from "./values.js";
+import { number, say } from "./words.js";
+
+const ROWS = 100;
+
+export const retained = list("Retained values", "retained", "topic or value", (answer) => [
+    !answer.has_values && h("p.said", say("The listener has users or an access list, so values need a login to this page: `fogfun passwd NAME` adds a user.")),
+    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", value && h("code", inFull(value)))))),
+]);
+
+export const clients = list("Clients", "clients", "client or subscription", (answer) =>
+    h("table.listed", answer.clients.map((client) => h("tr",
+        h("td", clientLink(client), h("p.small.soft", client.address ?? "absent", client.queued > 0 && `, ${number(client.queued)} queued`)),
+        h("td", subscriptions(client))))));
+
+export const clientLink = ({ id, user }) => [
+    h("a", { href: `#clients?${new URLSearchParams({ id })}` }, h("bdi", id)),
+    user != null && [" ", h("bdi.soft", user)],
+];
+
+const subscriptions = ({ subscriptions: listed, subscriptions_count: count }) => [
+    listed.map(({ filter, qos }) => h("p", h("code", filter), h("small.soft", ` QoS ${qos}`))),
+    count > listed.length && h("p.soft", `and ${number(count - listed.length)} more`),
+    !count && h("p.soft", "no subscriptions"),
+];
+
+/** Makes a view that the node searches and pages. `path` is also the name of the list in its answer. */
+function list(name, path, searched, showRows) {
+    let query;
+    let answer;
+    const load = (page, changed) => {
+        query = { ...query, ...changed };
+        page.ask();
+    };
+    return {
+        name,
+        command: () => "fogfun status --all",
+        isOffered: () => false,
+        enter({ parameters }) {
+            query = { id: parameters.get("id"), max: ROWS };
+            answer = null;
+        },
+        async ask(_page, signal) {
+            answer = await get(path, query, signal);
+        },
+        show: (page) => [
+            h("h1", query.id == null ? name : [h("a", { href: "#clients" }, name), ": ", h("bdi", query.id)]),
+            h("div.find", { key: `find ${path} ${query.id}`, role: "search" },
+                h("input", {
+                    id: "find", type: "search", placeholder: `Find ${searched}`, "aria-label": `Find ${searched}`,
+                    oninput: (event) => load(page, { find: event.target.value, after: null }),
+                })),
+            answer && showRows(answer),
+            answer && h("p.row.small.soft.end", !answer[path].length && (answer.next ? "No match yet." : "No match."),
+                query.after && h("button.plain", { onclick: () => load(page, { after: null }) }, "Show the first"),
+                answer.next && h("button.plain", { onclick: () => load(page, { after: answer.next }) }, "Show the next")),
+        ],
+    };
+}

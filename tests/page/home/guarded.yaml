@@ -1,0 +1,9 @@
+# The same home, with a listener that has an access list.
+kind: fogfun.python.v1/app
+spec: {file: app.py}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {address: listener}
+---
+kind: fogfun.mqtt.v1/listener
+spec: {port: "${PORT}", accessFile: access}
