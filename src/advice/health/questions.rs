@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 
-use super::{AlarmKind, Problem, Status, UnixTimeConverter, because, short_with_remedy};
+use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
 /// Returns one problem per cause of failed requests, and per egress or function type that they were sent to.
 pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
@@ -22,6 +22,7 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
             _ => format!("{count} questions to {asked} failed"),
         };
         let advice = match cause {
+            QuestionFailure::Unanswered if is_at_limit(failed) => OF_LIMIT,
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
             QuestionFailure::Unanswered if status.is_on_flink() => OF_FAILED_ON_FLINK,
             QuestionFailure::Unanswered => OF_FAILED,
@@ -31,12 +32,20 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
         };
         problems.push(Problem::new(
             AlarmKind::QuestionsFailing,
-            because(what, &short_with_remedy(&failed.reason)),
+            followed_by(what, &short_with_remedy(&failed.reason)),
             advice,
         ));
     }
     problems.extend(check_late_answers(status));
     problems
+}
+
+/// Whether the asked object has reached a limit on its own open questions. The worker counts that like any
+/// other unanswered question, so only the reason tells it. The objects of Rust and Python use these words.
+fn is_at_limit(failed: &FailedQuestions) -> bool {
+    ["this id would wait for ", "the open questions of this id would exceed "]
+        .iter()
+        .any(|words| failed.reason.contains(words))
 }
 
 fn check_late_answers(status: &Status) -> impl Iterator<Item = Problem> {
@@ -62,6 +71,9 @@ const OF_FAILED: &str = "The callers continued without an answer, and `fogfun wh
     the service or the function. This notice clears after an hour, or when the service answers again.";
 const OF_FAILED_ON_FLINK: &str = "The callers continued without an answer. Fix the service or the function. \
     This notice clears after an hour, or when the service answers again.";
+const OF_LIMIT: &str = "The callers continued without an answer. The asked object had reached FogFun's limit \
+    on its own open questions, so it did not pass these on. Let it keep an answer in a field instead of asking \
+    each time, or spread the questions over more ids. This notice clears after an hour.";
 const OF_CROWDED: &str = "The server answered other requests, so it may handle only one at a time. Lower the \
     egress's `requestsMax` (`requests_max` in Python and Rust), for example to 1. Then only the excess \
     questions fail, without being sent. If that causes more failures, undo it: some of the target devices \
