@@ -9,8 +9,9 @@
 | gateway | It accepts one connection. Meter 1 reads 100 W and meter 3 300 W, and meter 2 never answers |
 | oven | It refuses a value with a time stamp, and limits its set point to 200 °C in its next cycle |
 
-A heater starts at 21.5 °C, and reaches a new set point at once. SIGUSR1 breaks the oven's sensor. The script
-prints each write, each poll of the boiler, and each connection to the gateway.
+A heater starts at 21.5 °C, and reaches a new set point at once. SIGUSR1 breaks the oven's sensor. SIGUSR2
+switches the boilers' local mode, in which they acknowledge writes and ignore them. The script prints each
+write, each poll of the boiler, and each connection to the gateway.
 """
 
 import asyncio
@@ -36,7 +37,15 @@ def report(event: str) -> None:
     print(event, flush=True)
 
 
-async def serve_boiler(name: str, port: int, tenths: int) -> None:
+def switch(mode: asyncio.Event) -> None:
+    if mode.is_set():
+        mode.clear()
+    else:
+        mode.set()
+    report("mode is switched")
+
+
+async def serve_boiler(name: str, port: int, tenths: int, local_mode: asyncio.Event) -> None:
     async def on_request(
         _code: int, _start: int, at: int, _count: int, registers: list[int], values: Optional[list[int]]
     ) -> None:
@@ -45,6 +54,8 @@ async def serve_boiler(name: str, port: int, tenths: int) -> None:
         elif at == 0:
             report(f"{name} is polled")
 
+        if local_mode.is_set():
+            registers[1] = registers[0]
         if BOILER_TENTHS_MAX < registers[1] < 0x8000:
             registers[1] = BOILER_TENTHS_MAX
         registers[0] = registers[1]
@@ -119,9 +130,12 @@ def refuse_time_stamps(server: Server, node: ua.NodeId) -> None:
 
 
 async def main(boiler: int = 5020, annex: int = 5021, gateway: int = 5022, oven: int = 4840) -> None:
+    local_mode = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR2, switch, local_mode)
+
     await asyncio.gather(
-        serve_boiler("boiler", boiler, 215),
-        serve_boiler("annex", annex, -52),
+        serve_boiler("boiler", boiler, 215, local_mode),
+        serve_boiler("annex", annex, -52, local_mode),
         serve_gateway(gateway),
         serve_oven(oven),
     )

@@ -65,6 +65,12 @@ class Plant:
     def replay(self, node: Node, file: str) -> None:
         replay = self.bed.run(*WITH_PYTHON, self.fogfun, "replay", "--module", file, "--data", node.name)
         assert re.search(r"[1-9]\d* \w+ replayed", replay.stdout), replay
+        assert replay.returncode == 1 and "These states end differently" in replay.stdout, replay
+
+    def switch_local_mode(self) -> None:
+        switches = self.events("mode is switched")
+        self.machines.send_signal(signal.SIGUSR2)
+        until("the boiler has switched its mode", lambda: self.events("mode is switched") != switches)
 
     def heat(self, machine: str, celsius: int, origin: str = "localhost:8090") -> None:
         line = f"curl -H 'prefer: wait=60' -d to={celsius} {origin}/plant/{machine}/heat"
@@ -117,6 +123,25 @@ def set_points(plant: Plant) -> None:
     claim("a new set point after a limited one is written")
 
 
+def ignored_write(plant: Plant) -> None:
+    def writes() -> int:
+        return len(plant.events("boiler is written 50.0"))
+
+    plant.switch_local_mode()
+    plant.heat("boiler/main", 50)
+    until("the boiler gets the write", writes)
+    plant.await_events("boiler is polled", 2)
+    plant.switch_local_mode()
+    plant.await_readings(boiler=85, oven=180)
+    assert writes() == 1
+
+    plant.heat("boiler/main", 50)
+    plant.await_readings(boiler=50, oven=180)
+    plant.await_events("boiler is polled", 2)
+    assert writes() == 2
+    claim("a new request writes a set point once more that the machine has ignored")
+
+
 def dry_runs(plant: Plant) -> None:
     writes = plant.events("is written")
     stop(plant.node.process)
@@ -139,7 +164,7 @@ def dry_runs(plant: Plant) -> None:
     claim("a dry run polls the machines, and writes nothing")
 
     plant.node.start()
-    plant.await_readings(boiler=85, oven=180)
+    plant.await_readings(boiler=50, oven=180)
 
 
 def outages(plant: Plant) -> None:
@@ -215,5 +240,5 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 if __name__ == "__main__":
     with Bed() as bed:
         plant = Plant(bed, Path(sys.argv[1]).resolve())
-        for trial in (set_points, dry_runs, outages, further_machine, gateway):
+        for trial in (set_points, ignored_write, dry_runs, outages, further_machine, gateway):
             trial(plant)

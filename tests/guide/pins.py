@@ -122,10 +122,10 @@ def serial_meter(bed: Bed, fogfun: Path) -> None:
     node.process.terminate()
     node.process.wait()
     asked_before = len(questions)
-    assert "replayed" in replay(bed, node)
+    assert re.search(r"replayed.*kwh: 1234.5 → nothing", replay(bed, node), re.DOTALL)
     # The meter's thread may count the node's last question late, if the stop has cut it off.
     assert len(questions) <= asked_before + 1
-    claim("a replay sends the meter nothing")
+    claim("a replay sends the meter nothing, and reports its reading as a difference")
 
 
 def code_of(heading: str) -> str:
