@@ -16,7 +16,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_module::Specification;
 use fogfun_mqtt::config::{Qos, Role, Subscription};
-use fogfun_mqtt::format::{outbox_of, record_of};
+use fogfun_mqtt::format::{explained, outbox_of, record_of};
 use fogfun_mqtt::publish::ReceivedPublish;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ fn refusal(topic: &str, error: &DecodeError) -> String {
         DecodeError::NotJson { cause } => format!("the payload on `{topic}` is not json: {cause}"),
         DecodeError::NotNumber { .. } => format!("the payload on `{topic}` is not number: {error}"),
         DecodeError::NotUtf8 => format!("the payload on `{topic}` is not text: it is not UTF-8"),
-        _ => format!("the record on `{topic}` would be a dead letter: {error}"),
+        _ => format!("the record on `{topic}` would be a dead letter: {}", explained(error)),
     }
 }
 

@@ -232,7 +232,7 @@ impl MqttConnector {
         };
         let Some(publish) = own else { return };
         if !self.config.is_egress() {
-            records::take(&self.config, &publish, oversize, worker);
+            records::take(&self.config, &publish, oversize, self.session.unconfirmed_records(), worker);
         } else if is_birth(&publish) {
             self.results.on_birth(self.now, worker);
         }

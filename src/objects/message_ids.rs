@@ -29,9 +29,6 @@ pub(crate) fn expand_message_id(entry: &mut Value, reads_json: bool) -> Result<(
              whose value differs in each record"
         ));
     }
-    if entry["qos"] == 0 {
-        return Err("`message_id` has no effect with QoS 0: remove `qos = 0`".to_owned());
-    }
     if !reads_json {
         return Err("with `message_id` the payload is JSON: let the method take a struct".to_owned());
     }

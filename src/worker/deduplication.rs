@@ -39,15 +39,17 @@ impl DeduplicationEntry {
         Ok(is_found)
     }
 
-    /// Adds an id, and keeps the newest `count_max`. Returns whether the id is new.
+    /// Adds an id if it is new, and then keeps the newest `count_max`. Returns whether the id is new.
+    ///
+    /// A repeat drops no id, because more repeats may follow than its `count_max` allows for.
     pub(super) fn insert(&mut self, id: &[u8], count_max: u16) -> bool {
         let hash = xxhash_rust::xxh3::xxh3_64(id).to_be_bytes();
         let is_new = self.data.chunks_exact(hash.len()).all(|seen| seen != hash);
         if is_new {
             self.data.extend_from_slice(&hash);
+            self.data.drain(..self.data.len().saturating_sub(usize::from(count_max.max(1)) * hash.len()));
             self.expires_at_ms = None;
         }
-        self.data.drain(..self.data.len().saturating_sub(usize::from(count_max.max(1)) * hash.len()));
         is_new
     }
 

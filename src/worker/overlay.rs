@@ -56,6 +56,12 @@ impl Overlay {
         }
     }
 
+    /// The size of the value that the working epoch has written under a key, or 0.
+    pub(crate) fn working_bytes(&self, key: &[u8]) -> usize {
+        let written = self.entries.get(key).filter(|entry| entry.written == WORKING);
+        written.and_then(|entry| entry.value.as_ref()).map_or(0, |value| value.len())
+    }
+
     /// Whether the base's value of a key may be stale.
     pub(crate) fn shadows(&self, key: &[u8]) -> bool {
         self.entries.contains_key(key)

@@ -62,6 +62,7 @@ mod overflow;
 mod reader;
 mod renewal;
 mod stale_ids;
+mod unconfirmed;
 
 use catch_up::BacklogEndDetector;
 use connection::{peer_of, run_id_of};
@@ -72,6 +73,7 @@ use overflow::InboundOverflow;
 use reader::PacketReader;
 use renewal::LossPeriod;
 use stale_ids::StaleIdRelease;
+use unconfirmed::UnconfirmedRecords;
 
 /// One MQTT session.
 ///
@@ -121,6 +123,7 @@ pub struct Session {
     liveness: Liveness,
     losses: LossPeriod,
     catch_up: BacklogEndDetector,
+    unconfirmed: UnconfirmedRecords,
     reports: SiteReporter,
     run_id: Option<String>,
     stopping: Option<Instant>,
@@ -201,6 +204,7 @@ impl Session {
             liveness: Liveness::new(ticks(config.keep_alive)),
             losses: LossPeriod::default(),
             catch_up: BacklogEndDetector::default(),
+            unconfirmed: UnconfirmedRecords::new(&config),
             reports: SiteReporter::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,
@@ -382,6 +386,12 @@ impl Session {
         self.inbound.cut(epoch, id, self.identity.incarnation(), frame);
         self.outbound.cut(epoch, id, self.identity.incarnation(), frame);
         self.identity.cut(epoch);
+        self.unconfirmed.on_cut(epoch);
+    }
+
+    /// How many of the newest records the broker may still resend. It is 0 unless a method has a message id.
+    pub(crate) fn unconfirmed_records(&self) -> u16 {
+        self.unconfirmed.count()
     }
 
     /// Returns whether the session has changes in the working epoch that need a commit.
@@ -621,6 +631,7 @@ impl Session {
 
     fn on_pingresp(&mut self, now: Instant) {
         self.liveness.end_wait();
+        self.unconfirmed.on_pong();
         if self.catch_up.is_probing() {
             self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
             return;
@@ -634,6 +645,7 @@ impl Session {
 
     fn on_committed(&mut self, now: Instant, epoch: Epoch) {
         self.inbound.on_committed(now, epoch, &mut self.wire);
+        self.unconfirmed.on_committed(now, epoch);
         self.outbound.on_committed(now, epoch, &mut self.wire);
         self.inbound.window.recorder.join_commit(now);
         self.outbound.window.recorder.join_commit(now);
@@ -690,6 +702,7 @@ impl Session {
             self.wire.send(&Packet::PingReq);
             self.liveness.on_ping_sent(now);
             self.inbound.on_ping_sent();
+            self.unconfirmed.on_ping_sent();
             self.subscriptions.on_ping_sent(now);
         }
 
@@ -697,6 +710,7 @@ impl Session {
         if self.probe_at().is_some_and(|at| at <= now) {
             self.wire.send(&Packet::PingReq);
             self.liveness.on_probe_sent(now);
+            self.unconfirmed.on_ping_sent();
             self.catch_up.on_probe_sent(self.inbound.in_flight() + self.held.count());
         }
         if self.liveness.poll_repeat(now) {
@@ -732,7 +746,10 @@ impl Session {
             return None;
         }
         let subscriptions = self.subscriptions.probe_at(self.inbound.is_answered());
-        let due = [self.liveness.ping_at(), self.inbound.probe_at(), subscriptions];
+        // The probes for the end of the broker's queue confirm records too, and must get their turn.
+        let may_confirm = self.is_ready() && self.catch_up.probe_at().is_none();
+        let confirmation = if may_confirm { self.unconfirmed.ping_at() } else { None };
+        let due = [self.liveness.ping_at(), self.inbound.probe_at(), subscriptions, confirmation];
         due.into_iter().flatten().min()
     }
 

@@ -9,6 +9,7 @@ use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind};
 use fogfun_core::connector::{
     DeadLetterReason, DecodedRecord, RefusedTopic, UNDECODED_TYPENAME, UndecodableReason, WorkerApi,
 };
+use fogfun_core::limits::MESSAGE_IDS_REMEMBERED_MAX;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, OF_SITE};
@@ -18,15 +19,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::post::SessionMessage;
 use crate::client::session::RefusalScope;
 use crate::config::{PayloadFormat, Qos, RetainedPolicy, SessionConfig, Subscription};
-use crate::format::record_of;
+use crate::format::{explained, record_of};
 use crate::listener::record::Record;
 use crate::publish::{OutboxRecord, ReceivedPublish};
 use crate::record::MqttRecord;
 use crate::routes;
 
-/// Passes a PUBLISH to the worker, which routes it or makes it a dead letter.
+/// How many records count as unconfirmed for a record that does not come straight from its session: one that
+/// was stored, or that the owner of a shared session has passed on.
+const UNCONFIRMED_ASSUMED: u16 = MESSAGE_IDS_REMEMBERED_MAX;
+
+/// Passes a PUBLISH to the worker, which routes it or makes it a dead letter. No broker will resend it.
 pub fn accept(config: &SessionConfig, publish: &ReceivedPublish, worker: &mut dyn WorkerApi) {
-    decode_each(config, publish, &mut |decoded, route| accept_decoded(decoded, publish, route, worker));
+    take(config, publish, None, 0, worker);
 }
 
 #[inline]
@@ -48,11 +53,11 @@ fn accept_decoded(
 pub fn accept_again(config: &SessionConfig, undecoded: &Envelope, worker: &mut dyn WorkerApi) {
     let publish = publish_of(undecoded);
     let Some(name) = undecoded.headers.as_deref().and_then(|headers| headers.text(ROUTE)) else {
-        return accept(config, &publish, worker);
+        return take(config, &publish, None, UNCONFIRMED_ASSUMED, worker);
     };
     let mut matching = routes::matching(config.subscriptions(), &publish.topic).enumerate();
     let decoded = match matching.find(|(_, topic)| topic.route_name() == name) {
-        Some((position, topic)) => decode(topic, position, &publish),
+        Some((position, topic)) => decode(topic, position, &publish, UNCONFIRMED_ASSUMED),
         None => Err(invalid(DeadLetterKind::Topic, &format!("the ingress no longer has the entry `{name}`"))),
     };
     worker.accept(decoded, &|| envelope_of(&publish, Some(name)));
@@ -87,7 +92,7 @@ pub(super) fn accept_posted(
     };
 
     if fields.packet_bytes() <= (config.packet_bytes_max as usize) {
-        decode_each(config, &publish, &mut |mut decoded, route| {
+        decode_each(config, &publish, 0, &mut |mut decoded, route| {
             if let (Some(true), Ok(DecodedRecord { headers: Some(headers), .. })) =
                 (fields.is_of_site, &mut decoded)
             {
@@ -103,16 +108,20 @@ pub(super) fn accept_posted(
 }
 
 /// Routes a record that a broker has sent, or makes it a dead letter if it was too large. `oversize` is the
-/// size of a packet whose payload was skipped.
+/// size of a packet whose payload was skipped. `unconfirmed` says how many of its newest records the broker
+/// may still resend.
 #[inline]
 pub(super) fn take(
     config: &SessionConfig,
     publish: &ReceivedPublish,
     oversize: Option<usize>,
+    unconfirmed: u16,
     worker: &mut dyn WorkerApi,
 ) {
     match oversize {
-        None => accept(config, publish, worker),
+        None => decode_each(config, publish, unconfirmed, &mut |decoded, route| {
+            accept_decoded(decoded, publish, route, worker);
+        }),
         Some(bytes) => dead_letter_oversized(config, publish, bytes, worker),
     }
 }
@@ -126,7 +135,9 @@ pub(super) fn take_posted(
     worker: &mut dyn WorkerApi,
 ) {
     match post {
-        Some(SessionMessage::Received { publish, oversize }) => take(config, &publish, oversize, worker),
+        Some(SessionMessage::Received { publish, oversize }) => {
+            take(config, &publish, oversize, UNCONFIRMED_ASSUMED, worker);
+        }
         Some(SessionMessage::Refused { record, reason, scope }) => {
             dead_letter_refused(record, &reason, scope, worker)
         }
@@ -149,19 +160,20 @@ type Decoding<'a> = Result<DecodedRecord<'a>, UndecodableReason>;
 fn decode_each(
     config: &SessionConfig,
     publish: &ReceivedPublish,
+    unconfirmed: u16,
     take: &mut dyn FnMut(Decoding<'_>, Option<&str>),
 ) {
     let topics = config.subscriptions();
     let delivery = routes::ReceivedCopy::new(topics, &publish.topic, &publish.subscription_ids);
     let mut matching = routes::matching(topics, &publish.topic);
     match (matching.next(), matching.next()) {
-        (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish), None),
+        (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish, unconfirmed), None),
         (Some(_), Some(_))
             if routes::matching(topics, &publish.topic).any(|topic| delivery.is_for(topic)) =>
         {
             let matching = routes::matching(topics, &publish.topic).enumerate();
             for (position, topic) in matching.filter(|(_, topic)| delivery.is_for(topic)) {
-                take(decode(topic, position, publish), Some(&topic.route_name()));
+                take(decode(topic, position, publish, unconfirmed), Some(&topic.route_name()));
             }
         }
         _ if topics.iter().any(|topic| topic.pattern.filter_matches(&publish.topic)) => {
@@ -172,7 +184,12 @@ fn decode_each(
 }
 
 /// Decodes a record for one topic of an ingress. `position` counts the earlier topics that match it too.
-fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &ReceivedPublish) -> Decoding<'a> {
+fn decode<'a>(
+    subscription: &'a Subscription,
+    position: usize,
+    publish: &ReceivedPublish,
+    unconfirmed: u16,
+) -> Decoding<'a> {
     if publish.retain && subscription.retained == RetainedPolicy::Ignored {
         return Err(UndecodableReason::Ignored(Counter::RecordsRetainedIgnored));
     }
@@ -183,15 +200,18 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     {
         return Err(UndecodableReason::Ignored(Counter::RecordsEmpty));
     }
-    let mut record = record_of(subscription, publish)?;
-    if let Some(key) = &mut record.repeat_key
-        && position > 0
-        && !subscription.has_method_scope()
-    {
-        // Deduplicate separately for each matching subscription. Otherwise the record would count as a
-        // duplicate of its own copy for an earlier one. The scope of a method is separate already.
-        let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
-        key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
+    let mut record =
+        record_of(subscription, publish).map_err(|error| invalid(error.kind(), &explained(&error)))?;
+    if let Some(key) = &mut record.repeat_key {
+        if subscription.has_method_scope() {
+            // All the records that the broker may resend can be for this one object.
+            key.remembered = key.remembered.max(unconfirmed);
+        } else if position > 0 {
+            // Deduplicate separately for each matching subscription. Otherwise the record would count as a
+            // duplicate of its own copy for an earlier one. The scope of a method is separate already.
+            let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
+            key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
+        }
     }
     // StateFun's SDKs refuse an empty id.
     if !record.targets.is_empty() && record.id.as_deref() == Some("") {

@@ -12,7 +12,7 @@ use smol_str::{SmolStr, SmolStrBuilder};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record_json::described;
-use crate::config::{Qos, Subscription};
+use crate::config::{IdSource, Qos, Subscription};
 use crate::publish::ReceivedPublish;
 
 /// Decodes a PUBLISH that matched `subscription`. On an error the PUBLISH becomes a dead letter.
@@ -29,20 +29,36 @@ pub fn record_of<'a>(
     let matched = MatchedPublish { subscription, publish: corrected.as_ref().unwrap_or(publish) };
     let mut ids = IdReader::new(&matched);
     let id = ids.id(&subscription.id)?;
-    let mut repeat_key = match &subscription.message_id {
-        // Do not deduplicate QoS 0 by message id. It is never retransmitted, so a recurring id belongs to a
-        // new record.
+    let repeat_key = match &subscription.message_id {
+        Some(source) if subscription.has_method_scope() => {
+            let mut key = ids.repeat_key(source)?;
+            // Different records would all count as repeats of the first one with an empty id.
+            if let IdSource::JsonPointer(pointer) = &source.source
+                && key.id.is_empty()
+            {
+                return Err(DecodeError::MessageIdMissing { pointer: pointer.clone() });
+            }
+            key.scope = method_scope(subscription, id.as_deref().unwrap_or_default(), &key.scope);
+            Some(key)
+        }
+        // The other scopes do not deduplicate QoS 0. It is never retransmitted, so a recurring id belongs to
+        // a new record.
         Some(source) if publish.qos != Qos::AtMostOnce => Some(ids.repeat_key(source)?),
         _ => None,
     };
-    if let Some(key) = &mut repeat_key
-        && subscription.has_method_scope()
-    {
-        key.scope = method_scope(subscription, id.as_deref().unwrap_or_default(), &key.scope);
-    }
     let value = matched.value()?;
     let headers = Some(Arc::new(matched.headers()?));
     Ok(DecodedRecord { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
+}
+
+/// Returns the text of an error of [`record_of`], with the remedy for a nested key that is written with dots.
+pub fn explained(error: &DecodeError) -> String {
+    match error {
+        DecodeError::MessageIdMissing { pointer } if pointer.contains('.') => {
+            format!("{error}. For a nested key, write `{}`", pointer.replace('.', "/"))
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// Returns the stored scope of the message ids that a method of the object `id` gets on `topic`.

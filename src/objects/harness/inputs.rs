@@ -7,7 +7,7 @@ use fogfun_core::value::message::{METHOD, Message};
 use fogfun_core::{Address, Headers, Tick, TypeName};
 use fogfun_module::Application;
 use fogfun_mqtt::config::Qos;
-use fogfun_mqtt::format::record_of;
+use fogfun_mqtt::format::{explained, record_of};
 use fogfun_mqtt::publish::ReceivedPublish;
 use fogfun_schedule::SchedulesConfig;
 
@@ -50,8 +50,8 @@ pub(super) fn record(
     let subscriptions = sessions.flat_map(|session| session.subscriptions());
     let mut routed = Vec::new();
     for subscription in subscriptions.filter(|subscription| subscription.pattern.matches(topic)) {
-        let record =
-            record_of(subscription, &publish).map_err(|error| format!("the record on `{topic}`: {error}"))?;
+        let record = record_of(subscription, &publish)
+            .map_err(|error| format!("the record on `{topic}`: {}", explained(&error)))?;
         let mut messages = Vec::new();
         for target in record.targets {
             let target = Address::new(target.clone(), record.id.as_deref().unwrap_or_default())?;

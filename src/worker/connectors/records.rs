@@ -518,7 +518,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     fn remember(&mut self, now: Instant, entry: DeduplicationEntry) {
         let Some((key, value)) = entry.into_write(now) else { return };
         self.epochs.mark_dirty(now);
-        self.epochs.add_dirty(key.len() + value.len());
+
+        // A frame holds only the last value of a key. If a long list counted whole for each record of a
+        // backlog, a few records would fill an epoch, and each of those commits would write the list.
+        let is_long = value.len() > LONG_LIST_BYTES;
+        let replaced_bytes = if is_long { self.storage.overlay().working_bytes(&key) } else { 0 };
+        self.epochs.add_dirty(key.len() + value.len().saturating_sub(replaced_bytes));
+
         self.expiry.note_written(usize::from(!self.storage.overlay().shadows(&key)));
         self.storage.write(key, Some(value));
     }
@@ -623,3 +629,7 @@ const ACCEPTED_BYTES: usize = 128;
 /// The capacity to which the reused buffer `routed` shrinks after each record, because the memory account
 /// does not count that buffer.
 const ROUTED_KEPT: usize = 16;
+
+/// A list of message ids above this size counts towards its epoch only by its growth. Chosen: hundreds of
+/// records with a shorter list fit into an epoch anyway.
+const LONG_LIST_BYTES: usize = 4096;

@@ -31,6 +31,8 @@ pub(super) struct Linked {
     pub(super) connections_max: usize,
     /// How many of the next writes with a PUBLISH the broker discards without an answer.
     pub(super) discards: usize,
+    /// Whether the link loses all that the node sends, while the broker's packets still arrive.
+    pub(super) is_one_way: bool,
     /// Whether the broker ignores each PUBLISH with QoS 2.
     pub(super) ignores_qos_2: bool,
     /// Whether the broker ignores each write that begins with a PUBREL.
@@ -74,6 +76,7 @@ impl Linked {
             client_ids: Vec::new(),
             connections_max: 0,
             discards: 0,
+            is_one_way: false,
             ignores_qos_2: false,
             ignores_pubrel: false,
             closes_at_refusal: false,
@@ -115,6 +118,11 @@ impl Linked {
         let publish = Publish::new(topic.to_owned(), payload, Qos::ExactlyOnce);
         self.send_as_peer(&Packet::Publish(Publish { id: 1, ..publish }));
         self.send_as_peer(&Packet::PubRel { id: 1, reason: 0 });
+    }
+
+    pub(super) fn publish_with_qos_1(&mut self, topic: &str, payload: String) {
+        let publish = Publish::new(topic.to_owned(), payload, Qos::AtLeastOnce);
+        self.send_as_peer(&Packet::Publish(Publish { id: 1, ..publish }));
     }
 
     /// Has the peer ask for the retained records of a topic.
@@ -244,6 +252,9 @@ impl Linked {
     }
 
     fn transmit(&mut self, connection: u64, bytes: Bytes) {
+        if self.is_one_way {
+            return;
+        }
         match read(&mut BytesMut::from(&bytes[..]), Protocol::V5, u32::MAX) {
             Ok(Some(Packet::Connect(connect))) => {
                 if self.barred_id.is_some_and(|part| connect.client_id.contains(part)) {

@@ -1,6 +1,8 @@
-//! The message ids of a method outlast restarts and edits of the application.
+//! The message ids of a method outlast restarts, edits of the application, and what a broker resends.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
 use fogfun_core::function::{Context, FunctionError, StatefulFunction};
@@ -8,8 +10,10 @@ use fogfun_core::value::TypedValue;
 use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::client::session::ReceivedPublish;
 use fogfun_mqtt::config::Qos;
+use fogfun_mqtt::fake_broker::BrokerSettings;
 
 use super::bench::*;
+use super::linked::Linked;
 
 const MESSAGE_ID: &str = ", messageId: {jsonPointer: /n, scope: method, remembered: 2}";
 
@@ -43,10 +47,14 @@ impl Shop {
     }
 
     fn publish(&mut self, payload: String) -> Vec<String> {
+        self.publish_with(Qos::AtLeastOnce, payload)
+    }
+
+    fn publish_with(&mut self, qos: Qos, payload: String) -> Vec<String> {
         self.bench.receive(&ReceivedPublish {
             topic: "tills".into(),
             payload: payload.into(),
-            qos: Qos::AtLeastOnce,
+            qos,
             retain: false,
             is_queued: false,
             user_properties: Vec::new(),
@@ -68,13 +76,39 @@ impl Shop {
 fn application(ear: &Ear, entries: &[&str]) -> Arc<Application> {
     let yaml = format!(
         "kind: fogfun.time.v1/settings\nspec: {{catchUp: 0}}\n---\n\
-         kind: fogfun.mqtt.v1/ingress\nspec: {{id: test/in, address: 'mqtt://broker', topics: [{}]}}",
+         kind: fogfun.mqtt.v1/ingress\nspec: {{id: test/in, address: 'mqtt://broker', receiveMaximum: 2000, topics: [{}]}}",
         entries.join(", ")
     );
     let specification = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
     let ear = ear.clone();
     let module = Module::new().namespace("test", move |_| Box::new(Receiver(ear.clone())));
     Arc::new(Application::link(module, specification).unwrap())
+}
+
+/// A shop whose one method remembers the default number of ids, behind a broker with a large window.
+struct ShopAtBroker {
+    site: Linked,
+    ear: Ear,
+}
+
+impl ShopAtBroker {
+    fn new() -> Self {
+        let message_id = ", messageId: {jsonPointer: /n, scope: method}";
+        let Shop { bench, ear } = Shop::new(&[&entry("bill", "sold", message_id)]);
+        let settings = BrokerSettings { in_flight_max: 2000, ..BrokerSettings::default() };
+        let mut site = Linked::at(settings, bench);
+        site.wait(Duration::from_secs(2));
+        Self { site, ear }
+    }
+
+    /// Publishes a record for each message id, and returns how many of them the method gets.
+    fn sell(&mut self, message_ids: Range<u32>) -> usize {
+        for message_id in message_ids {
+            self.site.publish_with_qos_1("tills", format!(r#"{{"till": "a", "n": {message_id}}}"#));
+        }
+        self.site.live();
+        self.ear.take().len()
+    }
 }
 
 struct Receiver(Ear);
@@ -143,4 +177,57 @@ fn a_record_without_its_message_id_is_a_dead_letter_only_for_the_method_that_nee
     shop.restart_with(&[&entry("bill", "sold", ""), &stock]);
     shop.bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
     assert_eq!(shop.receivers(), ["a bill"]);
+}
+
+#[test]
+fn a_method_gets_no_repeat_with_qos_0_either() {
+    let mut shop = Shop::new(&[&entry("bill", "sold", MESSAGE_ID)]);
+    let sale = r#"{"till": "a", "n": 1}"#;
+    assert_eq!(shop.publish_with(Qos::AtMostOnce, sale.to_owned()), ["a bill"]);
+    assert!(shop.publish_with(Qos::AtMostOnce, sale.to_owned()).is_empty());
+}
+
+#[test]
+fn an_empty_message_id_is_a_dead_letter() {
+    let mut shop = Shop::new(&[&entry("bill", "sold", MESSAGE_ID)]);
+    assert!(shop.publish(r#"{"till": "a", "n": ""}"#.to_owned()).is_empty());
+    let letters = shop.bench.events_of("dead-letter");
+    assert!(matches!(letters[..], [only] if only.contains("the record has no message id")), "{letters:?}");
+}
+
+#[test]
+fn the_dead_letter_for_a_key_with_dots_names_the_pointer() {
+    let mut shop = Shop::new(&[&entry("bill", "sold", &MESSAGE_ID.replace("/n", "/meta.n"))]);
+    assert!(shop.publish(r#"{"till": "a", "meta": {"n": 1}}"#.to_owned()).is_empty());
+    let letters = shop.bench.events_of("dead-letter");
+    assert!(matches!(letters[..], [only] if only.contains("write `/meta/n`")), "{letters:?}");
+}
+
+#[test]
+fn a_backlog_whose_acknowledgements_were_lost_counts_once() {
+    for is_crash in [false, true] {
+        let mut shop = ShopAtBroker::new();
+        shop.site.is_one_way = true;
+        assert_eq!(shop.sell(0..1200), 1200);
+
+        shop.site.cut();
+        if is_crash {
+            shop.site.restart(1);
+        }
+        shop.site.is_one_way = false;
+        shop.site.reconnect();
+        assert_eq!(shop.sell(1200..1210), 10);
+        assert_eq!(shop.site.bench.counter(0, "records-repeated"), 1200);
+    }
+}
+
+#[test]
+fn a_method_keeps_only_its_last_32_ids_once_the_broker_has_confirmed_the_others() {
+    let mut shop = ShopAtBroker::new();
+    assert_eq!(shop.sell(0..200), 200);
+    for message_id in 200..300 {
+        assert_eq!(shop.sell(message_id..message_id + 1), 1);
+    }
+    assert_eq!(shop.sell(268..269), 0);
+    assert_eq!(shop.sell(267..268), 1);
 }

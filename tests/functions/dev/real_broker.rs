@@ -177,6 +177,39 @@ impl User {
 }
 
 #[test]
+fn a_dry_run_drops_repeats_and_refuses_a_record_without_its_message_id() {
+    let Some((mut user, _broker)) = user_with_broker() else { return };
+    let module = "kind: fogfun.python.v1/app
+spec: {file: tills.py}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {address: 'mqtt://${BROKER}'}
+";
+    let tills = r#"from fogfun import *
+app = App("app")
+class Till(Function, app=app):
+    total: int = 0
+    report = Output("total", int)
+    @on("app/{id}/temperature", message_id="uuid")
+    def sold(self, *, cents: int):
+        self.total += cents
+        self.report(self.total)
+"#;
+    user.save("module.yaml", module);
+    user.save("tills.py", tills);
+    user.publish(r#"-r -m '{"uuid": "a", "cents": 1}'"#);
+    user.start_as(DRY_RUN);
+    user.expect("out  total 1");
+
+    user.publish(r#"-m '{"uuid": "a", "cents": 1}'"#);
+    user.publish(r#"-m '{"cents": 10}'"#);
+    user.expect("the record has no message id");
+    user.enter(r#"app/a/temperature {"uuid": "a", "cents": 1}"#);
+    user.enter(r#"app/a/temperature {"uuid": "b", "cents": 100}"#);
+    user.expect("out  total 101");
+}
+
+#[test]
 fn a_dry_run_that_is_killed_leaves_no_folder() {
     let Some((mut user, _broker)) = user_with_broker() else { return };
     user.start_as(DRY_RUN);

@@ -27,6 +27,8 @@ impl Till {
     #[on("till/{id}")]
     #[on("nested/{id}", message_id = "/meta/n", remembered = 2)]
     #[on("odd/{id}", message_id = "a/b~c")]
+    #[on("dotted/{id}", message_id = "meta.n")]
+    #[on("lossy/{id}", message_id = "n", qos = 0)]
     #[on("shared", id = "{/till}", message_id = "n")]
     #[on("yaml/{id}", format = "json", message_id(jsonPointer = "/n"))]
     fn called(&mut self) {
@@ -85,6 +87,19 @@ fn the_harness_drops_no_repeat_by_the_form_of_module_yaml() -> Result {
 fn a_record_without_its_message_id_fails() {
     let reason = "the record has no message id: there is nothing at the JSON pointer `/uuid`";
     assert_says(&failure(calls("till/a", &[r#"{"cents": 5}"#])), reason);
+    assert_says(&failure(calls("till/a", &[r#"{"uuid": "", "cents": 5}"#])), reason);
+}
+
+#[test]
+fn a_nested_key_that_is_written_with_dots_gets_its_pointer() {
+    let reason = failure(calls("dotted/a", &[r#"{"meta": {"n": 1}}"#]));
+    assert_says(&reason, "For a nested key, write `/meta/n`");
+}
+
+#[test]
+fn a_method_with_qos_0_gets_no_repeat() -> Result {
+    assert_eq!(calls("lossy/a", &[r#"{"n": 1}"#; 2])?, 1);
+    Ok(())
 }
 
 #[derive(Default, State)]
@@ -100,7 +115,6 @@ impl Mistaken {
     #[on("alone/{id}", remembered = 5)]
     #[on("none/{id}", message_id = "n", remembered = 0)]
     #[on("many/{id}", message_id = "n", remembered = 1025)]
-    #[on("lossy/{id}", message_id = "n", qos = 0)]
     #[on("same", message_id = "till", id = "{/till}")]
     fn called(&mut self) {
         self.calls += 1;
@@ -123,7 +137,6 @@ fn a_mistake_with_a_message_id_names_its_line_and_its_remedy() {
         ("alone/", "`remembered` counts message ids: add `message_id"),
         ("none/", "`remembered` must be a whole number from 1 to 1024, not 0"),
         ("many/", "`remembered` must be a whole number from 1 to 1024, not 1025"),
-        ("lossy/", "`message_id` has no effect with QoS 0"),
         ("same", "`till` chooses the object"),
         ("number/", "with `message_id` the payload is JSON"),
     ] {

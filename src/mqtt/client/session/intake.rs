@@ -50,6 +50,7 @@ impl Session {
         IncomingPublish { publish, oversize }: IncomingPublish,
         topic: SmolStr,
     ) {
+        self.unconfirmed.on_record();
         if publish.qos != Qos::AtMostOnce
             && self.inbound.judge(now, &publish, &mut self.wire) == DuplicateCheck::Repeat
         {

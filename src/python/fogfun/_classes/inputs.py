@@ -43,12 +43,13 @@ def on(
     `broker` is the name of a broker in module.yaml.
 
     `message_id` is a JSON key such as `"uuid"`, or a pointer such as `"/meta/uuid"`, whose value differs in
-    each record. The method then gets no repeat of its object's last `remembered` records, by default 32.
+    each record. The method then gets no repeat of its object's last `remembered` records, by default 32, and
+    none of a record that the broker resends.
     """
     if not isinstance(topic, str):
         raise Place().error('`on` needs a topic, as in `@on("door/{id}")`')
     keys = {"topic": topic, "id": id, "qos": qos, "retained": retained, "broker": broker}
-    return _marker("topic", **keys, messageId=message_id_keys(message_id, remembered, id, qos))
+    return _marker("topic", **keys, messageId=message_id_keys(message_id, remembered, id))
 
 
 def on_kafka(topic: str, *, ignore_tombstones: bool | None = None) -> Callable[[F], F]:

@@ -13,7 +13,7 @@ from .declarations import Place
 _REMEMBERED_MAX = 1024
 
 
-def message_id_keys(key: object, remembered: object, id: object, qos: object) -> dict[str, Any] | None:
+def message_id_keys(key: object, remembered: object, id: object) -> dict[str, Any] | None:
     """The arguments are those of `on`, as the user has written them."""
     if key is None:
         if remembered is not None:
@@ -26,8 +26,6 @@ def message_id_keys(key: object, remembered: object, id: object, qos: object) ->
             f"`{key}` chooses the object, so each object would get only one record:"
             " give `message_id` a key whose value differs in each record"
         )
-    if qos == 0:
-        raise Place().error("`message_id` has no effect with QoS 0: remove `qos=0`")
     is_count = type(remembered) is int and 1 <= remembered <= _REMEMBERED_MAX
     if remembered is not None and not is_count:
         raise Place().error(

@@ -22,6 +22,8 @@ class Till(Function, app=app):
     @on("till/{id}")
     @on("nested/{id}", message_id="/meta/n", remembered=2)
     @on("odd/{id}", message_id="a/b~c")
+    @on("dotted/{id}", message_id="meta.n")
+    @on("lossy/{id}", message_id="n", qos=0)
     @on("shared", id="{/till}", message_id="n")
     def called(self):
         self.calls += 1
@@ -70,8 +72,16 @@ class Repeats(unittest.TestCase):
         self.assertEqual([harness.state(f"shop/{name}", "a", "cents") for name in ("stock", "till")], [5, 5])
 
     def test_a_record_without_its_message_id_raises(self) -> None:
-        with self.assertRaisesRegex(ValueError, "dead letter: the record has no message id: .* `/uuid`"):
-            calls("till/a", {"cents": 5})
+        for payload in ({"cents": 5}, {"uuid": "", "cents": 5}):
+            with self.assertRaisesRegex(ValueError, "dead letter: the record has no message id: .* `/uuid`"):
+                calls("till/a", payload)
+
+    def test_a_nested_key_that_is_written_with_dots_gets_its_pointer(self) -> None:
+        with self.assertRaisesRegex(ValueError, "For a nested key, write `/meta/n`"):
+            calls("dotted/a", {"meta": {"n": 1}})
+
+    def test_a_method_with_qos_0_gets_no_repeat(self) -> None:
+        self.assertEqual(calls("lossy/a", {"n": 1}, {"n": 1}), 1)
 
 
 class Mistakes(unittest.TestCase):
@@ -90,7 +100,6 @@ class Mistakes(unittest.TestCase):
                 "`remembered` must be a whole number from 1 to 1024, not 1025",
             ),
             ('message_id="n", remembered=True', "`remembered` must be a whole number"),
-            ('message_id="n", qos=0', "`message_id` has no effect with QoS 0"),
             ('message_id="till", id="{/till}"', "`till` chooses the object"),
         ]:
             with self.subTest(arguments), self.assertRaisesRegex(DeclarationError, f":6: {re.escape(words)}"):
