@@ -624,6 +624,15 @@ impl ConnectorSlot {
         self.is_ingress() && envelope.value.typename != RESULT_TYPENAME
     }
 
+    /// Whether the outbox is held to its share of memory now. That is always so if its connector states its
+    /// [room](Connector::room).
+    #[inline]
+    fn has_bounded_outbox(&self) -> bool {
+        self.shares_outbox() && !self.is_separate()
+            || self.overflows_to_backlog()
+            || self.connector.as_ref().is_some_and(|connector| connector.room().is_some())
+    }
+
     /// Whether values beyond the outbox's share of memory wait in the backlog, without pausing the functions.
     #[inline]
     fn overflows_to_backlog(&self) -> bool {

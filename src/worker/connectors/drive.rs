@@ -442,7 +442,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return ValueOutcome::InBacklog;
         }
 
-        let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
+        let is_bounded = slot.has_bounded_outbox();
         let must_wait = must_wait
             || self.connectors.order_group(index).is_some_and(|group| group.has_main_queue())
             || self.connectors.would_leave_late(now, index, &envelope)

@@ -368,6 +368,24 @@ fn a_hung_function_stalls_no_object() {
 }
 
 #[test]
+fn h23_a_function_that_hangs_or_fails_at_the_end_of_a_burst_stalls_no_object() {
+    let hang: fn(&mut Rig) = |_| {};
+    let fail: fn(&mut Rig) = |rig| rig.end(failed());
+    for fault in [hang, fail] {
+        let mut rig = Rig::with(WorkerLimits { memory_bytes: 1024 * 1024, ..limits() }, "batch: 100");
+        for hundreds in 0..25 {
+            rig.commit(100 * hundreds..100 * (hundreds + 1));
+            rig.bench.fold();
+        }
+        fault(&mut rig);
+        rig.wait(1_000);
+        assert_eq!(rig.bench.status(0).intake_closed, None);
+
+        assert_eq!(rig.serve(10, accept), all(0..2_500));
+    }
+}
+
+#[test]
 fn h22_the_end_of_a_call_finishes_no_result_in_place_of_removed_ones() {
     let drop_all: fn(&mut Rig) = |rig| assert_eq!(rig.bench.drop_results(&BOOKS), 1);
     let set_aside: fn(&mut Rig) = |rig| assert!(rig.set_aside());

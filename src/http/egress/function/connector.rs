@@ -273,6 +273,13 @@ impl Connector for FunctionEgress {
         self.unfinished
     }
 
+    /// The outbox has no limit on its records, but must keep to its share of memory even while the function
+    /// keeps returning. A record cannot move back to the backlog, so an outbox that a burst has filled would
+    /// keep the intake closed for as long as the function then hangs or fails.
+    fn room(&self) -> Option<usize> {
+        Some(usize::MAX)
+    }
+
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let reason = self.with_failure("the operator set it aside");
         let record = if self.is_hung() { self.queue.take_hanging() } else { self.queue.take_culprit() };
@@ -317,7 +324,7 @@ pub(super) fn record_of(envelope: &Envelope, message_id: MessageId) -> Result<Qu
     if record.is_plain_json() { Ok(record) } else { Err(not_plain()) }
 }
 
-/// While the outbox is full, the worker pauses the senders for the running call. After this time their
-/// results enter the backlog instead, so that a hung function stalls no object. A commit of a database on an
-/// SD card takes less.
+/// While the backlog grows, the worker pauses the senders for the running call. After this time it lets the
+/// backlog grow instead, so that a hung function stalls no object. A commit of a database on an SD card takes
+/// less.
 const SLOW_CALL: Duration = Duration::from_secs(1);
