@@ -19,6 +19,7 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod client;
 pub mod commands;
 pub mod counting;
+pub mod database;
 pub mod device;
 pub mod golden;
 pub mod hunt;

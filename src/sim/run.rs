@@ -431,7 +431,7 @@ const MEMORY_BYTES_MIN: usize = 1024 * 1024;
 #[cfg(test)]
 mod tests {
     use fogfun_core::function::{Context, FunctionError, PersistedTable, PersistedValue};
-    use fogfun_core::value::TypeName;
+    use fogfun_core::value::{TypeName, TypedValue};
 
     use super::*;
     use crate::counting;
@@ -512,6 +512,24 @@ spec: {id: test/out, url: 'https://bills.example/{file:key}/{caller.id}', format
         let run = Run::new(Module::new().bind(BILL, bill), yaml).unwrap();
         let run = run.publish("used/ann", "2").publish("used/ann", "2").publish("used/ann", "3");
         run.expect_requests("https://bills.example/secret/ann", ["2", "2", "3"]).seeds(0..20).unwrap();
+    }
+
+    #[test]
+    fn a_module_with_an_output_to_a_function_runs_without_calling_it() {
+        let yaml = "
+kind: fogfun.mqtt.v1/ingress
+spec: {id: test/in, address: mqtt://broker, topics: [{topic: 'used/{id}', format: number, targets: [test/bill]}]}
+---
+kind: fogfun.http.v1/egress
+spec: {id: test/out, function: test/out}
+";
+        let write = |_: &TypedValue| -> Result<TypedValue, FunctionError> { panic!("it was called") };
+        let run = Run::new(Module::new().bind(BILL, bill).operation("test/out", write), yaml).unwrap();
+        let run = run.publish("used/ann", "2").publish("used/ann", "2").check(|outcome| {
+            let rows = outcome.simulation.database().rows("test/out");
+            if rows.len() == 2 { Ok(()) } else { Err(format!("the rows are {rows:?}")) }
+        });
+        run.seeds(0..5).unwrap();
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod clocks;
 mod clones;
 mod copies;
 mod copying;
+mod deliveries;
 mod event;
 mod faults;
 mod helpers;
@@ -51,6 +52,7 @@ use boards::SimBoard;
 use bytes::Bytes;
 use cables::ClusterNetwork;
 use copies::DurableLog;
+use deliveries::{DatabaseRoutes, DeliveryStep};
 use embassy_time::{Duration, Instant};
 use event::{BoardEvent, BoardIndex};
 pub use faults::FaultPlan;
@@ -139,6 +141,7 @@ pub struct Simulation {
     next_link: u64,
     kafka: KafkaRoutes,
     web: WebRoutes,
+    deliveries: DatabaseRoutes,
     listener: ListenerNetwork,
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
@@ -249,6 +252,7 @@ enum Event {
     Broker(BrokerInput),
     Kafka(KafkaRequest),
     Web(Box<WebRequest>),
+    Delivery(Box<DeliveryStep>),
     /// The device with this index connects to the listener.
     DeviceDials(usize),
     FromBroker {
@@ -286,6 +290,7 @@ impl Simulation {
             next_link: 1,
             kafka: KafkaRoutes::default(),
             web: WebRoutes::default(),
+            deliveries: DatabaseRoutes::default(),
             listener: ListenerNetwork::default(),
             clients: Vec::new(),
             endpoint: None,
@@ -454,6 +459,7 @@ impl Simulation {
             }
             Event::Kafka(request) => self.handle_kafka(request),
             Event::Web(request) => self.handle_web_request(*request),
+            Event::Delivery(step) => self.handle_delivery_step(*step),
             Event::FromBroker { link, bytes } => {
                 self.pass_to_device(link, &bytes);
                 self.take_from_broker(link, bytes);

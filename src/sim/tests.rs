@@ -531,6 +531,19 @@ fn each_broken_rule_of_the_http_egress_is_found_by_a_seed_that_passes_without() 
 }
 
 #[test]
+fn a_table_with_a_unique_key_gets_each_result_once_whatever_fails() {
+    holds(1, Workload::Database, seeds(40));
+    holds(3, Workload::Database, seeds(12));
+}
+
+#[test]
+fn each_broken_rule_of_an_output_to_a_function_is_found_by_a_seed_that_passes_without() {
+    for (_, mistake) in PlantedMistake::NAMED.into_iter().filter(|(name, _)| name.starts_with("database-")) {
+        found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), "the rows of id ");
+    }
+}
+
+#[test]
 fn each_question_has_one_true_answer_whatever_fails() {
     holds(1, Workload::Questions, seeds(40));
     holds(3, Workload::Questions, seeds(12));

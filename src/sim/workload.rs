@@ -16,6 +16,7 @@
 //! | a cancelled timer never fires | a door publishes only the timer that it has set last |
 //! | closed windows come first | a meter has got each window once and in order before its next reading |
 //! | a question has one answer | each ticket is published once, with what the server has done |
+//! | a database gets each result once | a table with a unique key has 1, 2, 3 … of every id |
 //! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
 //! | each tick counts once | every tick follows the one before by its period, and none comes early |
 //! | records come before overdue timers | a steady sensor raises no alarm; due times only rise |
@@ -39,6 +40,7 @@ use super::swarm::{self, Trouble};
 
 mod books;
 mod bursts;
+mod database;
 mod downtime;
 mod growth;
 mod http;
@@ -92,10 +94,12 @@ pub enum Workload {
     Bursts,
     /// Commands through several outputs that share a session.
     Order,
+    /// Counters whose results reach a database through outputs to functions.
+    Database,
 }
 
 impl Workload {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -114,6 +118,7 @@ impl Workload {
         Self::Sizes,
         Self::Bursts,
         Self::Order,
+        Self::Database,
     ];
 
     pub fn name(self) -> &'static str {
@@ -136,6 +141,7 @@ impl Workload {
             Self::Sizes => "sizes",
             Self::Bursts => "bursts",
             Self::Order => "order",
+            Self::Database => "database",
         }
     }
 
@@ -150,7 +156,7 @@ impl Workload {
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
-            Self::Order => 30,
+            Self::Order | Self::Database => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
         }
     }
@@ -224,6 +230,7 @@ impl SimulationCase {
             PlantedMistake::DefersAwaited | PlantedMistake::ForgetsLateCut => Workload::Readings,
             PlantedMistake::Kafka(_) => Workload::Kafka,
             PlantedMistake::Http(_) => Workload::Http,
+            PlantedMistake::Delivery(_) => Workload::Database,
             PlantedMistake::DeletesQuestionLate | PlantedMistake::CallsSilenceRejected => Workload::Questions,
             PlantedMistake::Listener(ListenerMistake::ForgetsRoster | ListenerMistake::KeepsRoster) => {
                 Workload::Lamps
@@ -261,6 +268,7 @@ impl SimulationCase {
             Workload::Sizes => sizes::run(self, recorder),
             Workload::Bursts => bursts::run(self, recorder),
             Workload::Order => order::run(self, recorder),
+            Workload::Database => database::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
         Ok(PassedRun {

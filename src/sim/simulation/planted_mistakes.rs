@@ -14,6 +14,7 @@ use fogfun_kafka::fake_broker::KafkaMistake;
 use fogfun_store::fake::disk::IgnoredSyncs;
 use fogfun_worker::io::{CatchUpItem, ChannelItem, ConnectorIndex, WorkerIndex, WorkerInput};
 
+use crate::database::DeliveryMistake;
 use crate::web_server::EgressMistake as HttpMistake;
 
 mod channels;
@@ -176,6 +177,7 @@ pub enum PlantedMistake {
     CallsSilenceRejected,
     Kafka(KafkaMistake),
     Http(HttpMistake),
+    Delivery(DeliveryMistake),
     Listener(ListenerMistake),
 }
 
@@ -204,7 +206,7 @@ pub enum ListenerMistake {
 
 impl PlantedMistake {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 114] = [
+    pub const NAMED: [(&'static str, Self); 119] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -303,6 +305,11 @@ impl PlantedMistake {
         ("http-renews-key", Self::Http(HttpMistake::RenewsKey)),
         ("http-trusts-silence", Self::Http(HttpMistake::TrustsSilence)),
         ("http-shares-times", Self::Http(HttpMistake::SharesTimes)),
+        ("database-renews-key", Self::Delivery(DeliveryMistake::RenewsKey)),
+        ("database-reverses-batch", Self::Delivery(DeliveryMistake::ReversesBatch)),
+        ("database-trusts-failure", Self::Delivery(DeliveryMistake::TrustsFailure)),
+        ("database-gives-up", Self::Delivery(DeliveryMistake::GivesUp)),
+        ("database-hides-refusal", Self::Delivery(DeliveryMistake::HidesRefusal)),
         ("listener-acknowledges-at-reading", Self::Listener(ListenerMistake::AcknowledgesAtReading)),
         ("listener-reverses-answers", Self::Listener(ListenerMistake::ReversesAnswers)),
         ("listener-publishes-uncommitted", Self::Listener(ListenerMistake::PublishesUncommitted)),

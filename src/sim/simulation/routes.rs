@@ -10,7 +10,7 @@ use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::RoutedInput;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_http::egress::AbortRequest;
+use fogfun_http::egress::{AbortRequest, DeliveryCall};
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerOutput};
 use fogfun_mqtt::listener::io::SocketCommand;
@@ -174,6 +174,9 @@ impl Simulation {
             // The request may have reached the server, which then handles it.
             ShellRequest::DriverMessage { message, .. } if message.get::<AbortRequest>().is_some() => {}
             ShellRequest::DriverMessage { connector, message } => {
+                if let Some(call) = message.get::<DeliveryCall>() {
+                    return self.start_delivery(board, connector, call);
+                }
                 match (message.get::<Vec<SocketCommand>>(), message.get()) {
                     (Some(outputs), _) => {
                         outputs.iter().for_each(|output| self.run_listener_output(board, output.clone()))

@@ -154,6 +154,7 @@ impl HashBuffer {
                 self.bytes(&request.bytes);
             }
             Event::Web(request) => self.text(request),
+            Event::Delivery(step) => self.text(step),
             Event::Replica { replica, life, event } => {
                 self.numbers([43, *replica as u64, *life]);
                 self.program(event);
