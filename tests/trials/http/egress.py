@@ -13,8 +13,9 @@ import sys
 import time
 import urllib.error
 import urllib.parse
+from functools import partial
 
-from processes import Bed, Node, claim, cluster_options, serving, until
+from processes import Bed, Node, claim, cluster_options, crash_leader, freeze_leader, serving, until
 from web_servers import InfluxDb, KeyedService, Relay, VictoriaMetrics, fetch
 
 PYTHON_MODULE = pathlib.Path(__file__).resolve().parents[3] / "src/python"
@@ -106,20 +107,6 @@ class Application:
     def crash_node(self):
         serving(self.nodes).crash()
 
-    def crash_leader(self):
-        leader = serving(self.nodes)
-        leader.kill()
-        serving(self.nodes, other_than=leader)
-        leader.start()
-
-    def freeze_leader(self):
-        """The leader wakes when another board has taken over, and still has its requests under way."""
-        leader = serving(self.nodes)
-        leader.freeze()
-        serving(self.nodes, other_than=leader)
-        leader.thaw()
-        until("the former leader follows", lambda: not leader.sessions())
-
     def await_delivery(self):
         def is_delivered():
             numbers = self.server.numbers()
@@ -188,9 +175,9 @@ def try_victoria_metrics(bed, program):
 def try_boards(bed, program):
     server = KeyedService()
     application = Application(bed, program, server, "/{caller.id}", "json", boards=3)
-    for fault in [application.crash_leader, application.freeze_leader] * 3:
+    for fault in [crash_leader, freeze_leader] * 3:
         application.order(25)
-        application.lose_answer(25, fault)
+        application.lose_answer(25, partial(fault, application.nodes))
     total = application.check_books()
     claim(f"a server that honours the key counts {total} requests once and in order, through 6 takeovers")
     assert len(server.repeats) >= 6, f"only {len(server.repeats)} requests were repeated"

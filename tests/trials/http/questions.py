@@ -13,7 +13,7 @@ import sys
 import urllib.error
 
 from egress import PYTHON_MODULE
-from processes import Bed, Node, claim, cluster_options, serving, until
+from processes import Bed, Node, claim, cluster_options, crash_leader, freeze_leader, serving, until
 from web_servers import KeyedService, Relay, fetch
 
 CUSTOMERS = ["ada", "bob", "eve"]
@@ -113,8 +113,8 @@ class Shop:
             program, module = programs[number]
             self.nodes.append(Node(bed, program, f"node{number}", module, *options, ports=["PORT"]))
 
-    def leader(self, other_than: Node | None = None) -> Node:
-        return serving(self.nodes, other_than=other_than)
+    def leader(self) -> Node:
+        return serving(self.nodes)
 
     def post(self, path: str, body: object, headers: dict[str, str]) -> str:
         headers = {"content-type": "application/json", **headers}
@@ -135,25 +135,6 @@ class Shop:
             for customer in CUSTOMERS:
                 self.post(f"{customer}/order", {"number": self.orders}, {"idempotency-key": str(self.orders)})
 
-    def crash_leader(self) -> None:
-        leader = self.leader()
-        leader.kill()
-        self.leader(other_than=leader)
-        leader.start()
-
-    def freeze_leader(self) -> None:
-        leader = self.leader()
-        leader.freeze()
-        self.leader(other_than=leader)
-        leader.thaw()
-        until("the former leader follows", lambda: not leader.sessions())
-
-    def crash_all(self) -> None:
-        for node in self.nodes:
-            node.kill()
-        for node in self.nodes:
-            node.start()
-
     def check_books(self) -> None:
         numbers = list(range(1, self.orders + 1))
         kinds = [("paid", "answered"), ("refused", True), ("silent", "failed")]
@@ -168,14 +149,21 @@ class Shop:
         assert "shop/" not in self.leader().ask("dlq", "list")
 
 
+def crash_all(nodes: list[Node]) -> None:
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        node.start()
+
+
 def try_faults(bed: Bed, program: pathlib.Path) -> None:
     shop = Shop(bed, [(program, "app.yaml")] * 3)
-    for fault in [shop.crash_leader, shop.freeze_leader, shop.crash_all] * 2:
+    for fault in [crash_leader, freeze_leader, crash_all] * 2:
         shop.order()
         with shop.relay.losing_answers():
             shop.order()
             until("the bank has answered", lambda: shop.relay.withheld, pause=0.01)
-            fault()
+            fault(shop.nodes)
     shop.check_books()
     assert len(shop.bank.repeats) >= 6, f"only {len(shop.bank.repeats)} requests were repeated"
     count = 4 * shop.orders * len(CUSTOMERS)
@@ -199,7 +187,7 @@ def try_earlier_board(bed: Bed, program: pathlib.Path, earlier: pathlib.Path) ->
     shop = Shop(bed, [(program, "app.yaml"), (program, "app.yaml"), (earlier, "earlier.yaml")])
     *_, old = shop.nodes
     while shop.leader() is old:
-        shop.crash_leader()
+        crash_leader(shop.nodes)
     reason = shop.reply("ada/pay_signed")
     assert "older FogFun" in reason and not shop.bank.counted, reason
     claim(f"with an earlier board a question with a token fails: {reason}")

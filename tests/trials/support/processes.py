@@ -169,3 +169,19 @@ def serving(nodes, *, other_than=None, pause=0.1):
     """Waits until one of the nodes serves, and returns it. It asks no node that the trial has killed."""
     running = [node for node in nodes if node is not other_than and node.process.returncode is None]
     return until("a node serves", lambda: next(filter(Node.is_serving, running), None), pause=pause)
+
+
+def crash_leader(nodes: list[Node]) -> None:
+    leader = serving(nodes)
+    leader.kill()
+    serving(nodes, other_than=leader)
+    leader.start()
+
+
+def freeze_leader(nodes: list[Node]) -> None:
+    """The leader wakes when another board has taken over, and still has its work under way."""
+    leader = serving(nodes)
+    leader.freeze()
+    serving(nodes, other_than=leader)
+    leader.thaw()
+    until("the former leader follows", lambda: not leader.sessions())
