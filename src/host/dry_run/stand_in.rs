@@ -84,6 +84,7 @@ impl ConnectorConfig for StandInConfig {
             connection,
             intake: IntakeState::Open,
             held: VecDeque::new(),
+            received: 0,
         })
     }
 
@@ -101,6 +102,8 @@ struct DryRunConnector {
     intake: IntakeState,
     /// The received records that wait for the next flush, or until the worker accepts records again.
     held: VecDeque<Publish>,
+    /// How many records an ingress has accepted. A record counts once, even if several topics match it.
+    received: u64,
 }
 
 impl Connector for DryRunConnector {
@@ -129,6 +132,7 @@ impl Connector for DryRunConnector {
         while self.intake == IntakeState::Open
             && let Some(publish) = self.held.pop_front()
         {
+            self.received += 1;
             self.accept(publish, worker);
         }
         while self.held.len() > HELD_MAX {
@@ -180,7 +184,8 @@ impl Connector for DryRunConnector {
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
-        Some(ConnectorStatus { subscribing: self.connection == Some(SubscriberState::Connecting), ..general })
+        let subscribing = self.connection == Some(SubscriberState::Connecting);
+        Some(ConnectorStatus { subscribing, received: self.received, ..general })
     }
 }
 

@@ -73,6 +73,7 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
         is_told_closed: false,
         letters: Vec::new(),
         letters_max: listener.and_then(|listener| listener.dead_letters_max),
+        received: 0,
         unpublished: 0,
         of_other_kind,
         config,
@@ -121,6 +122,9 @@ struct ConnectorAtListener {
     /// How many dead letters each client has caused, by the hash of its client id.
     letters: Vec<(u64, u32)>,
     letters_max: Option<u32>,
+    /// How many records this ingress has received. The worker's count does not serve for `status`, because it
+    /// counts a record once for each of the ingress's topics that match it.
+    received: u64,
     /// How many values were not published, such as Home Assistant's birth messages and dropped results.
     /// `status` subtracts them from the worker's count of published values.
     unpublished: u64,
@@ -244,6 +248,8 @@ impl Connector for ConnectorAtListener {
             }
             return;
         }
+
+        self.received += u64::from(!self.config.is_egress());
         if !POSTED_TYPES.contains(&posted.value.typename.as_str()) {
             return take_posted(&self.config, posted, post, worker);
         }
@@ -303,6 +309,7 @@ impl Connector for ConnectorAtListener {
         Some(ConnectorStatus {
             connection: ConnectionStatus::Connected,
             away_since_ms: None,
+            received: self.received,
             published: general.published.saturating_sub(self.unpublished + outbox_in_flight),
             outbox_in_flight,
             problems,
