@@ -57,7 +57,8 @@ pub(super) fn check_type(data: &Path, function_type: &str) -> Result<(), String>
     }
     // The node routes every type in a Python application's namespace to that application, so only the stored
     // declarations show which of these types exist.
-    let is_of_application = !known.is_empty() && function_type.split('/').next() == Some(&declared.name);
+    let is_of_application = !known.is_empty()
+        && function_type.split_once('/').is_none_or(|(namespace, _)| namespace == declared.name);
     let binds = AdminRequest::Binds { function_type: function_type.to_owned() };
     let is_unbound = || {
         let line = ask::running(data, &binds).ok().flatten().unwrap_or_default();

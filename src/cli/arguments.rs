@@ -229,7 +229,8 @@ fn span(text: &str) -> Result<std::ops::Range<u64>, String> {
     subcommand,
     name = "check",
     example = "{command_name} module.yaml --board rpi4",
-    note = "It also checks the certificates, and prints the same warnings as `run`, on stderr.\n\
+    note = "It lists the classes with their topics, checks the certificates, and prints the same\n\
+            warnings as `run`, on stderr.\n\
             With --start it fails if a program exits, does not answer within 60 s, or does not\n\
             serve a function or the new name of a rename."
 )]

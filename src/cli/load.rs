@@ -33,6 +33,7 @@ use fogfun_schedule::rule::ScheduleRule;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::arguments::{Check, Command, CommandLine, Run, SNAPSHOT_INTERVAL_VARIABLE};
+use super::classes::class_lines;
 use super::describe::describe;
 use super::harness::serve_harness;
 use super::launch::LaunchSettings;
@@ -246,7 +247,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     }
 
     print(&format!("valid: {name}"));
-    print_contents(&application);
+    print_contents(&application, &review);
     for obstacle in &application.flink_incompatibilities {
         print(&format!("It cannot move to Flink: {obstacle}"));
     }
@@ -310,7 +311,7 @@ fn accept(review: Review) -> Result<Review, Failure> {
 }
 
 /// Prints the ingresses, egresses and functions under the names that their author has given them.
-fn print_contents(application: &Application) {
+fn print_contents(application: &Application, review: &Review) {
     let list = |names: Vec<String>| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
     let declared = application.connectors().into_iter().filter(|it| it.role() != ConnectorRole::SharedOutbox);
     let connectors = declared.map(|config| config.name().to_string()).collect();
@@ -318,6 +319,9 @@ fn print_contents(application: &Application) {
     let namespaces = application.namespaces().map(|namespace| format!("{namespace}/*"));
     let functions = application.function_types().map(ToString::to_string).chain(namespaces).collect();
     print(&format!("Functions: {}", list(functions)));
+    for line in class_lines(application, review.declarations.as_deref().unwrap_or_default()) {
+        print(&line);
+    }
     for session in application.sessions().filter(|session| !session.client_id.contains(IDENTITY)) {
         if let Some(broker) = session.broker_name() {
             let whose = if session.shared.is_some() { "the shared session" } else { session.name.as_str() };

@@ -12,10 +12,12 @@ mod addresses;
 mod all_objects;
 mod arguments;
 mod ask;
+mod bare_names;
 mod board;
 mod call;
 mod cargo;
 mod check_result;
+mod classes;
 mod cluster;
 mod data;
 mod declarations;
@@ -218,6 +220,9 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
             Ok(None) => {}
             Err(failure) => return ended(Err(failure)),
         }
+    }
+    if let Err(failure) = bare_names::complete(&mut top.command) {
+        return ended(Err(failure));
     }
 
     ended(run_command(top.command, module))

@@ -1,6 +1,8 @@
 //! The command `status`: is all well, and if not, what should the operator do? The exit code is 4 if the node
 //! is degraded or stalled. `--healthy` is the check for service managers, and `--ready` that for rollouts.
 
+mod all_values;
+
 use std::path::Path;
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
@@ -16,8 +18,8 @@ use fogfun_core::admin::{AdminRequest, LISTENER_NAME, Status};
 use fogfun_host::ram;
 use fogfun_process::clock::{LocalTime, wall_ms};
 use fogfun_process::logger::printable;
-use serde_json::Value;
 
+use self::all_values::print_all;
 use super::data::with_data;
 use super::terminal::{BOLD, ColourMode, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped, is_or_are};
@@ -313,21 +315,6 @@ pub(super) fn compared(status: &Status) -> Option<String> {
     })
 }
 
-/// Prints every value of the status by its path, including those that only a newer node has.
-fn print_all(status: &Value) {
-    let mut rows = Vec::new();
-    flatten("", &status["node"], &mut rows);
-    print("");
-    print(&ask::table(&["NODE", ""], &rows));
-    for worker in status["workers"].as_array().into_iter().flatten() {
-        let mut rows = Vec::new();
-        flatten("", worker, &mut rows);
-        rows.retain(|row| row.first().is_some_and(|name| name != "answer"));
-        print("");
-        print(&ask::table(&["WORKER", ""], &rows));
-    }
-}
-
 /// Answers `--healthy` and `--serves`. A stopped node passes neither.
 fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let status = ask_running_node(&arguments.data)?;
@@ -351,27 +338,6 @@ pub(super) fn ask_running_node(data: &Path) -> Result<Status, Failure> {
     Ok(Status::decode(&line)?)
 }
 
-/// One row for each number or text, named by its path.
-fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
-    let below = |name: &str| {
-        if path.is_empty() { name.to_owned() } else { format!("{path} {name}") }
-    };
-    match value {
-        Value::Null => {}
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| flatten(&below(name), value, rows)),
-        Value::Array(items) => {
-            for (place, item) in items.iter().enumerate() {
-                match item.as_array().map(Vec::as_slice) {
-                    Some([Value::String(name), value]) => flatten(&below(name), value, rows),
-                    _ => flatten(&below(&place.to_string()), item, rows),
-                }
-            }
-        }
-        Value::String(text) => rows.push(vec![path.to_owned(), text.clone()]),
-        other => rows.push(vec![path.to_owned(), other.to_string()]),
-    }
-}
-
 /// The most problems shown without `--all`, so that the output fits a small terminal.
 const PROBLEMS_MAX: usize = 2;
 /// The width at which `status` wraps its text even on a wider terminal, because longer lines are hard to
@@ -383,6 +349,8 @@ const INDENT: &str = "  ";
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]

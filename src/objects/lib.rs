@@ -42,6 +42,8 @@ pub mod edits;
 mod egress;
 #[doc(hidden)]
 mod encoding;
+#[doc(hidden)]
+pub mod examples;
 mod fields;
 mod harness;
 mod lenient;

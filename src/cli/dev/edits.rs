@@ -15,6 +15,8 @@ pub(super) struct DeclarationTracker {
     /// The running code's report on itself, while its declarations (classes, fields and methods) are not yet
     /// stored in the data directory.
     unkept: Option<Review>,
+    /// The declarations of the running code, as JSON. Empty for an application without classes.
+    running: String,
 }
 
 impl DeclarationTracker {
@@ -23,7 +25,13 @@ impl DeclarationTracker {
         for finding in review.unserved.iter().chain(review.warnings()) {
             print_error(&format!("warning: {finding}"));
         }
+        self.running = review.declarations.clone().unwrap_or_default();
         self.unkept = Some(review);
+    }
+
+    /// Returns the declarations of the running code. The stored ones may be those of an earlier edit.
+    pub(super) fn declarations(&self) -> &str {
+        &self.running
     }
 
     /// Stores the code's declarations in `data` once the node runs, unless an edit endangers stored data.

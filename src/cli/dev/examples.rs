@@ -1,17 +1,16 @@
 //! The lines with which `dev` shows how to send a first record.
 
-use std::path::Path;
-
+use fogfun_core::admin::objects::Declarations;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::percent::percent_encoded;
 use fogfun_http::config::{AllowedTargets, HttpConfig, HttpRole, RequestFormat};
 use fogfun_mqtt::config::{IdPart, IdSource, PayloadFormat, Subscription};
-use serde_json::Value;
+use fogfun_objects::examples::{self as declared, ExampleInput};
+use serde_json::{Value, json};
 
-use crate::cli::addresses::class_of;
-
-/// Returns a line that sends a record to `subscription`.
-pub(super) fn record(subscription: &Subscription) -> String {
+/// Returns a line that sends a record to `subscription`. `declarations` are those of the running code.
+pub(super) fn record(subscription: &Subscription, declarations: &str) -> String {
     let topic = subscription.pattern.example();
     if subscription.format == PayloadFormat::Number {
         return format!("{topic} {}", subscription.example_number());
@@ -20,12 +19,26 @@ pub(super) fn record(subscription: &Subscription) -> String {
     if subscription.format == PayloadFormat::Text && subscription.method.is_some() {
         return format!("{topic} 1");
     }
-    format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
+    if subscription.format != PayloadFormat::Json {
+        return format!("{topic} {}", payload(&topic, subscription.format));
+    }
+
+    let mut json = declared_json(subscription, declarations).unwrap_or_else(|| guessed_json(&topic));
+    add_id_fields(&mut json, &subscription.id);
+    format!("{topic} {}", spaced(&json))
+}
+
+/// Returns a payload with the fields that the subscription's method declares.
+fn declared_json(subscription: &Subscription, declarations: &str) -> Option<Value> {
+    let function_type = subscription.targets.first()?.as_str();
+    let method = subscription.method.as_deref()?;
+    let captures: Vec<&str> = subscription.pattern.capture_names().collect();
+    declared::payload(declarations, function_type, method, ExampleInput::Topic { captures: &captures })
 }
 
 /// Returns a `curl` command that sends a record to `http`, if that is an ingress with FogFun's own HTTP API.
-/// It addresses a class's fixed id, if the declarations in `data` have one.
-pub(super) fn webhook(http: &HttpConfig, data: &Path) -> Option<String> {
+/// It addresses a class's fixed id, if `declarations` have one.
+pub(super) fn webhook(http: &HttpConfig, declarations: &str) -> Option<String> {
     let HttpRole::Ingress(ingress) = &http.role else { return None };
     let function = match &ingress.targets {
         AllowedTargets::Listed(listed) => match listed.first()? {
@@ -34,8 +47,16 @@ pub(super) fn webhook(http: &HttpConfig, data: &Path) -> Option<String> {
         },
         AllowedTargets::Every => "NAMESPACE/NAME".to_owned(),
     };
-    let method = ingress.methods_of(&function).first().map(|method| format!("/{method}")).unwrap_or_default();
-    let fixed_id = class_of(data, &function).and_then(|class| class.id);
+    let method = ingress.methods_of(&function).first().copied();
+    let json = method.and_then(|it| declared::payload(declarations, &function, it, ExampleInput::Request));
+    let body = match json {
+        Some(json) => format!("--json {}", shell_quoted(&spaced(&json))),
+        None => "-d your_field=1".to_owned(),
+    };
+
+    let method = method.map(|method| format!("/{method}")).unwrap_or_default();
+    let mut classes = serde_json::from_str::<Declarations>(declarations).unwrap_or_default().objects;
+    let fixed_id = classes.remove(&function).and_then(|class| class.id);
     let id = percent_encoded(fixed_id.as_deref().unwrap_or("kitchen"));
 
     let listen = http.listen;
@@ -46,39 +67,41 @@ pub(super) fn webhook(http: &HttpConfig, data: &Path) -> Option<String> {
         listen.to_string()
     };
     (ingress.dialect == RequestFormat::Fogfun)
-        .then(|| format!("curl -d your_field=1 http://{place}{path}/{function}/{id}{method}"))
+        .then(|| format!("curl {body} http://{place}{path}/{function}/{id}{method}"))
 }
 
-pub(super) fn payload(topic: &str, format: PayloadFormat, id: Option<&IdSource>) -> String {
+/// Returns a payload for a function that declares nothing about it.
+pub(super) fn payload(topic: &str, format: PayloadFormat) -> String {
     match format {
         PayloadFormat::Number => "21.5".to_owned(),
         PayloadFormat::Text | PayloadFormat::Raw => "hello".to_owned(),
-        PayloadFormat::Json => json_with(topic, id),
+        PayloadFormat::Json => spaced(&guessed_json(topic)),
     }
 }
 
-/// Returns an example JSON payload for `topic`, with the fields from which the id is read. The module does
-/// not say which other fields a function reads, so it adds `your_field`, or `temperature` for the topic that
-/// `fogfun new` writes.
-fn json_with(topic: &str, id: Option<&IdSource>) -> String {
-    let mut json = Value::Null;
-    if topic.ends_with("temperature") {
-        json["temperature"] = 21.5.into();
-    } else {
-        json["your_field"] = 1.into();
-    }
+/// Returns a payload for a function that declares no fields. It has `your_field`, or `temperature` for the
+/// topic that `fogfun new` writes.
+fn guessed_json(topic: &str) -> Value {
+    if topic.ends_with("temperature") { json!({ "temperature": 21.5 }) } else { json!({ "your_field": 1 }) }
+}
+
+fn spaced(json: &Value) -> String {
+    json.to_string().replace("\":", "\": ").replace(",\"", ", \"")
+}
+
+/// Adds the fields from which the id is read, unless `json` has them.
+fn add_id_fields(json: &mut Value, id: &IdSource) {
     match id {
-        Some(IdSource::JsonPointer(pointer)) => add_field(&mut json, pointer),
-        Some(IdSource::Template(parts)) => {
+        IdSource::JsonPointer(pointer) => add_field(json, pointer),
+        IdSource::Template(parts) => {
             for part in parts {
                 if let IdPart::JsonPointer(pointer) = part {
-                    add_field(&mut json, pointer);
+                    add_field(json, pointer);
                 }
             }
         }
         _ => {}
     }
-    json.to_string().replace("\":", "\": ").replace(",\"", ", \"")
 }
 
 fn add_field(mut json: &mut Value, pointer: &str) {
@@ -88,7 +111,9 @@ fn add_field(mut json: &mut Value, pointer: &str) {
         }
         json = &mut json[key.replace("~1", "/").replace("~0", "~").as_str()];
     }
-    *json = "a".into();
+    if json.is_null() {
+        *json = "a".into();
+    }
 }
 
 #[cfg(test)]
@@ -108,7 +133,7 @@ mod tests {
                  topics: [{{topic: 'in/{{id}}', format: number, {keys} targets: [a/f]}}]}}"
             );
             let module = fogfun_module::Specification::parse("m", &yaml, &|_| None).unwrap();
-            let line = record(&module.at_brokers[0].subscriptions()[0]);
+            let line = record(&module.at_brokers[0].subscriptions()[0], "");
             assert!(line.ends_with(expected), "{line}");
         }
     }
@@ -118,12 +143,81 @@ mod tests {
         let yaml = "kind: fogfun.mqtt.v1/ingress\nspec: {id: a/in, address: 'mqtt://b', \
                     topics: [{topic: 'in/{id}', format: text, method: level, targets: [a/f]}]}";
         let module = fogfun_module::Specification::parse("m", yaml, &|_| None).unwrap();
-        assert_eq!(record(&module.at_brokers[0].subscriptions()[0]), "in/kitchen 1");
+        assert_eq!(record(&module.at_brokers[0].subscriptions()[0], ""), "in/kitchen 1");
     }
 
     #[test]
     fn only_a_topic_of_temperatures_gets_a_temperature() {
-        assert_eq!(json_with("home/kitchen/temperature", None), r#"{"temperature": 21.5}"#);
-        assert_eq!(json_with("home/kitchen/door", None), r#"{"your_field": 1}"#);
+        assert_eq!(payload("home/kitchen/temperature", PayloadFormat::Json), r#"{"temperature": 21.5}"#);
+        assert_eq!(payload("home/kitchen/door", PayloadFormat::Json), r#"{"your_field": 1}"#);
+    }
+
+    /// Returns the declarations of a class `a/f`, whose method `m` has these parameters.
+    fn declarations(language: &str, parameters: &[Value]) -> String {
+        let method = json!({
+            "name": "m", "is_input": true, "is_sent": false, "timer_keys": [], "parameters": parameters,
+        });
+        let attribute = |shape: Value| json!({ "name": "", "type": shape, "is_required": true });
+        let tree = json!({
+            "on": attribute(json!(["bool"])),
+            "parts": attribute(json!(["list", ["dataclass", "Tree"]])),
+        });
+        let class = json!({ "language": language, "methods": { "m": method } });
+        json!({ "classes": { "a/f": class }, "dataclasses": { "Tree": tree } }).to_string()
+    }
+
+    fn positional(name: &str, shape: &Value) -> Value {
+        json!({
+            "name": name, "key": name, "type": shape,
+            "is_required": true, "is_positional": true, "is_named": false,
+        })
+    }
+
+    fn keyword(name: &str, shape: &Value) -> Value {
+        let mut parameter = positional(name, shape);
+        parameter["is_positional"] = false.into();
+        parameter
+    }
+
+    fn record_for(id: &str, declarations: &str) -> String {
+        let yaml = format!(
+            "kind: fogfun.mqtt.v1/ingress\nspec: {{id: a/in, address: 'mqtt://b', \
+             topics: [{{topic: 'in/{{room}}', id: '{id}', format: json, method: m, targets: [a/f]}}]}}"
+        );
+        let module = fogfun_module::Specification::parse("m", &yaml, &|_| None).unwrap();
+        record(&module.at_brokers[0].subscriptions()[0], declarations)
+    }
+
+    #[test]
+    fn the_payload_has_the_fields_that_the_method_declares() {
+        let humidity = keyword("humidity", &json!(["optional", ["float"]]));
+        let mode = keyword("mode", &json!(["enum", ["ECO", "eco"], ["OFF", "off"]]));
+        let capture = keyword("room", &json!(["str"]));
+        let tree = positional("tree", &json!(["dataclass", "Tree"]));
+        let any_keys = positional("all", &json!(["dict", ["str"], ["Any"]]));
+        for (language, parameters, expected) in [
+            ("python", vec![humidity, mode, capture], r#"{"humidity": 21.5, "mode": "eco"}"#),
+            ("python", vec![tree.clone()], r#"{"on": true, "parts": []}"#),
+            ("rust", vec![tree], r#"{"on": true, "parts": []}"#),
+            ("rust", vec![positional("levels", &json!(["list", ["u8"]]))], "[1]"),
+            ("python", vec![any_keys], r#"{"your_field": 1}"#),
+            ("python", vec![], r#"{"your_field": 1}"#),
+        ] {
+            let line = record_for("{room}", &declarations(language, &parameters));
+            assert_eq!(line, format!("in/kitchen {expected}"));
+        }
+    }
+
+    #[test]
+    fn a_field_that_holds_the_id_keeps_its_declared_type() {
+        let declarations = declarations("python", &[keyword("unit", &json!(["int"]))]);
+        assert_eq!(record_for("{/model}-{/unit}", &declarations), r#"in/kitchen {"model": "a", "unit": 1}"#);
+    }
+
+    #[test]
+    fn a_request_to_an_object_in_rust_names_the_parameters() {
+        let declarations = declarations("rust", &[positional("litres", &json!(["u32"]))]);
+        let json = declared::payload(&declarations, "a/f", "m", ExampleInput::Request);
+        assert_eq!(json, Some(json!({ "litres": 1 })));
     }
 }

@@ -30,7 +30,7 @@ impl KafkaHints {
             return Self { has_records: first.is_some(), ..Self::default() };
         }
         let kcat = first.map(|(kafka, topic)| {
-            let payload = super::examples::payload(&topic.name, topic.format, None);
+            let payload = super::examples::payload(&topic.name, topic.format);
             format!("echo 'kitchen:{payload}' | kcat -P -K: -b {} -t {}", kafka.cluster.place(), topic.name)
         });
         let topics = all.iter().flat_map(|(_, kafka)| kafka.topics()).map(str::to_owned).collect();

@@ -127,11 +127,11 @@ impl DevSession<'_> {
             let is_debugging =
                 self.node.debugger.as_mut().is_some_and(|it| it.serve_prompt(&self.keyboard.lines));
             let is_ready = self.node.is_ready()?;
-            // The prompt's examples are made from the stored declarations.
             if self.node.identity.is_some() {
                 self.edits.on_running(self.node.data());
             }
             if is_ready && !is_debugging {
+                self.records.prompt_if_due(self.edits.declarations());
                 self.records.publish_until(tick, &self.keyboard.lines, self.node.data());
             }
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));

@@ -150,35 +150,41 @@ impl RecordConsoles {
         can_provide(broker) && self.brokers.iter().any(|own| own.port == broker.port)
     }
 
-    /// Publishes the lines that are typed until `end`. Returns early at the end of input.
-    pub(super) fn publish_until(&mut self, end: Instant, lines: &mpsc::Receiver<String>, data: &Path) {
-        if std::mem::take(&mut self.is_prompt_due) {
-            print("\nSave a file to reload it. Press Ctrl-C to stop.");
-            if let Some(example) = self.subscriptions().next().map(|(_, first)| examples::record(first)) {
-                print(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
-            }
-            let webhook = self.http_connectors.iter().find_map(|http| examples::webhook(http, data));
-            if let Some(command) = &webhook {
-                print(&format!(
-                    "To send a record over HTTP, run in another terminal, for example:\n    {command}"
-                ));
-            }
-            if let Some(command) = &self.kafka.kcat {
-                print(&format!(
-                    "To send a record to Kafka, run in another terminal, for example:\n    {command}"
-                ));
-            }
-            if self.subscriptions().next().is_some() || webhook.is_some() || self.kafka.kcat.is_some() {
-                print("Replace the example's payload with one that your function expects.");
-            }
-            if self.kafka.has_records {
-                print("Kafka's records are not shown here. `fogfun why` shows what a function got and sent.");
-            }
-            if let Some(name) = self.schedule_names().first() {
-                print(&format!("To fire a schedule now, type its name, for example:\n    {name}"));
-            }
+    /// Prints how to send a record, once after each start. `declarations` are those of the running code.
+    pub(super) fn prompt_if_due(&mut self, declarations: &str) {
+        if !std::mem::take(&mut self.is_prompt_due) {
+            return;
         }
 
+        print("\nSave a file to reload it. Press Ctrl-C to stop.");
+        if let Some((_, first)) = self.subscriptions().next() {
+            let example = examples::record(first, declarations);
+            print(&format!("To send a record, type a topic and a payload, for example:\n    {example}"));
+        }
+        let webhook = self.http_connectors.iter().find_map(|http| examples::webhook(http, declarations));
+        if let Some(command) = &webhook {
+            print(&format!(
+                "To send a record over HTTP, run in another terminal, for example:\n    {command}"
+            ));
+        }
+        if let Some(command) = &self.kafka.kcat {
+            print(&format!(
+                "To send a record to Kafka, run in another terminal, for example:\n    {command}"
+            ));
+        }
+        if self.subscriptions().next().is_some() || webhook.is_some() || self.kafka.kcat.is_some() {
+            print("Replace the example's payload with one that your function expects.");
+        }
+        if self.kafka.has_records {
+            print("Kafka's records are not shown here. `fogfun why` shows what a function got and sent.");
+        }
+        if let Some(name) = self.schedule_names().first() {
+            print(&format!("To fire a schedule now, type its name, for example:\n    {name}"));
+        }
+    }
+
+    /// Publishes the lines that are typed until `end`. Returns early at the end of input.
+    pub(super) fn publish_until(&mut self, end: Instant, lines: &mpsc::Receiver<String>, data: &Path) {
         while !self.connections.iter().any(|connection| connection.records.is_full())
             && let Some(left) = end.checked_duration_since(Instant::now())
             && let Ok(line) = lines.recv_timeout(left)

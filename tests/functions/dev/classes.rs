@@ -1,6 +1,9 @@
 //! Promise: the commands take `app.py` in place of a `module.yaml`.
 
+use std::fs;
+
 use super::{PROMPT, SERVING, User};
+use crate::support::mosquitto::free_port;
 use crate::support::node::WAIT_MAX;
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
@@ -149,6 +152,105 @@ fn check_prints_the_wiring_and_misses_no_application() {
     let (_, lines) = refusal.split_once("Add these lines to it:").unwrap();
     user.edit("module.yaml", "{}", &format!("{{}}{lines}"));
     assert!(user.run("fogfun check --wiring app.py").unwrap().contains("address: 'listener'"));
+}
+
+/// Two classes read the same topic.
+const HOUSE: &str = r#"
+from fogfun import App, Function, on, on_request
+
+app = App("home", port=HTTP_PORT)
+
+class Room(Function, app=app):
+    humidity: float = 0
+
+    @on("air/{id}")
+    def air(self, *, humidity: float) -> None:
+        self.humidity = humidity
+
+class Fan(Function, app=app):
+    @on("air/{id}")
+    def air(self, *, humidity: float) -> None: ...
+
+    @on_request
+    def boost(self, *, minutes: int) -> None: ...
+"#;
+const EXAMPLE: &str = r#"air/kitchen {"humidity": 21.5}"#;
+
+fn user_with_house() -> Option<User> {
+    let mut user = User::with_python()?;
+    let module = format!(
+        "kind: fogfun.python.v1/app\nspec: {{file: app.py}}\n---\n\
+         kind: fogfun.mqtt.v1/listener\nspec: {{address: 127.0.0.1, port: {}}}\n",
+        user.port
+    );
+    let app = HOUSE.replace("HTTP_PORT", &free_port().to_string());
+
+    user.directory.push("house");
+    fs::create_dir(&user.directory).unwrap();
+    fs::write(user.directory.join("module.yaml"), module).unwrap();
+    fs::write(user.directory.join("app.py"), app).unwrap();
+    Some(user)
+}
+
+/// Starts `dev` with the house, and sends the example record.
+fn user_with_running_house() -> Option<User> {
+    let mut user = user_with_house()?;
+    user.start_as("env -u BROKER fogfun dev --page off");
+    user.expect(PROMPT);
+    user.expect(SERVING);
+    user.enter(EXAMPLE);
+    wait_until("the room has the reading", WAIT_MAX, || {
+        user.run("fogfun state get home/room kitchen").is_ok()
+    });
+    Some(user)
+}
+
+#[test]
+fn check_lists_the_classes_with_their_topics() {
+    let Some(user) = user_with_house() else { return };
+    let printed = user.run("env -u BROKER fogfun check").unwrap();
+    let lines = "Functions: home/*\n  home/fan   reads air/{id}\n  home/room  reads air/{id}\n";
+    assert!(printed.contains(lines), "{printed}");
+}
+
+#[test]
+fn dev_suggests_the_fields_that_a_method_declares() {
+    let Some(user) = user_with_running_house() else { return };
+    let output = user.output();
+    assert!(output.contains(&format!("for example:\n    {EXAMPLE}\n")), "{output}");
+    assert!(output.contains(r#"curl --json '{"minutes": 1}' http://"#), "{output}");
+}
+
+#[test]
+fn a_record_that_two_classes_read_at_the_listener_comes_in_once() {
+    let Some(user) = user_with_running_house() else { return };
+    let status = user.run("fogfun status").unwrap();
+    assert!(status.contains(" 1 came in"), "{status}");
+}
+
+#[test]
+fn commands_that_read_accept_the_bare_name_of_a_class() {
+    let Some(mut user) = user_with_running_house() else { return };
+    wait_until("the call is recorded", WAIT_MAX, || user.run("fogfun why room kitchen").is_ok());
+    assert!(user.run("fogfun state delete room kitchen --yes").is_err());
+
+    user.interrupt();
+    assert!(user.run("fogfun state get room kitchen").unwrap().contains("21.5"));
+    for command in ["fogfun why rom", "fogfun state get rom kitchen"] {
+        let error = user.run(command).unwrap_err();
+        assert_eq!(error.matches("it has home/fan, home/room").count(), 1, "{error}");
+    }
+}
+
+#[test]
+fn status_names_the_sessions_only_on_a_terminal() {
+    let Some(user) = user_with_running_house() else { return };
+    let on_terminal = "../venv/bin/python -c 'import pty, sys; pty.spawn(sys.argv[1:])'";
+    let shown = user.run(&format!("{on_terminal} fogfun status --all")).unwrap();
+    assert!(shown.contains("sessions home/mqtt received") && !shown.contains("latency counts"), "{shown}");
+
+    let piped = user.run("fogfun status --all").unwrap();
+    assert!(piped.contains("sessions 0 received") && piped.contains("commit_latency counts 7"), "{piped}");
 }
 
 #[test]
