@@ -26,8 +26,7 @@ class Load(NamedTuple):
     qos: int
     # The texts of the readings, which repeat.
     texts: list[str]
-    # How many message ids the node remembers for each room. With zero, the readings have none.
-    remembered: int = 0
+    has_message_ids: bool = False
 
 
 ONE_IN_TWENTY = ["21.5"] * 19 + ["report"]
@@ -36,8 +35,7 @@ LOADS = [
     Load("QoS 0, one in twenty has a result", 0, ONE_IN_TWENTY),
     Load("QoS 0, each has a result", 0, ["report"]),
     Load("QoS 1, one in twenty has a result", 1, ONE_IN_TWENTY),
-    Load("QoS 1 with a message id, one in twenty has a result", 1, ONE_IN_TWENTY, remembered=32),
-    Load("the same, with `remembered` at 250", 1, ONE_IN_TWENTY, remembered=250),
+    Load("QoS 1 with a message id, one in twenty has a result", 1, ONE_IN_TWENTY, has_message_ids=True),
     Load("QoS 2, one in twenty has a result", 2, ONE_IN_TWENTY),
 ]
 ROOMS = 10
@@ -46,6 +44,7 @@ WARM_UP_SECONDS = 16
 WARM_UP_RATE_MIN = 5
 # Before the warm-up, readings fill the lists of message ids, which the node writes whole.
 FILL_SECONDS = 25
+IDS_REMEMBERED = 32
 MODULE = """
 kind: io.statefun.endpoints.v2/http
 spec: {functions: home/*, program: PROGRAM}
@@ -63,7 +62,7 @@ class Home:
 
     def __init__(self, port: int, load: Load) -> None:
         self.qos = load.qos
-        self.has_message_ids = load.remembered > 0
+        self.has_message_ids = load.has_message_ids
         self.texts = itertools.cycle(load.texts)
         self.results_due = 0
         self.results: list[object] = []
@@ -88,9 +87,9 @@ class Home:
 
 
 def decoding(load: Load) -> str:
-    if not load.remembered:
+    if not load.has_message_ids:
         return "format: text"
-    return f"format: json, messageId: {{jsonPointer: /uuid, remembered: {load.remembered}}}"
+    return "format: json, messageId: {jsonPointer: /uuid, scope: method}"
 
 
 def start_node(bed: Bed, port: int, load: Load, options: argparse.Namespace) -> Node:
@@ -123,7 +122,8 @@ def measure(options: argparse.Namespace, rate: float, load: Load) -> str:
         port = bed.port()
         node = start_node(bed, port, load, options)
         home = Home(port, load)
-        home.publish(ROOMS * load.remembered / FILL_SECONDS, FILL_SECONDS)
+        if load.has_message_ids:
+            home.publish(ROOMS * IDS_REMEMBERED / FILL_SECONDS, FILL_SECONDS)
         home.publish(max(rate, WARM_UP_RATE_MIN), WARM_UP_SECONDS)
         bytes_before = card.written_bytes()
         syncs_before = count_syncs(node)
