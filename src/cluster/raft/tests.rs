@@ -6,6 +6,7 @@ use world::{Counts, Plan, Plant, Scene, World};
 use super::*;
 use crate::effort::quick_or_thorough;
 
+mod answers;
 mod disk;
 mod orders;
 mod world;
