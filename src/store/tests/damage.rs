@@ -168,6 +168,33 @@ fn a_loss_is_on_record_until_accepted() {
 }
 
 #[test]
+fn damage_before_a_segment_without_an_intact_entry_is_reported() {
+    let mut new_segments = 0;
+    for epochs in 2..30 {
+        let (disk, base, store) = written(epochs);
+        drop(store);
+        let mut entries = entries(&disk);
+        let (newest, torn_offset, ..) = entries.pop().unwrap();
+        let (name, offset, size, _) = entries.pop().unwrap();
+        if name == newest {
+            continue;
+        }
+        new_segments += 1;
+
+        // The only entry of the new segment is torn. So only that segment's header proves that the damaged
+        // entry before it was synced.
+        assert!(disk.flip(&newest, torn_offset + 3, 1));
+        assert!(disk.flip(&name, offset + size - 1, 1));
+
+        let (_, seen) = open(&disk, &base, 2).unwrap();
+        assert_eq!(seen.recovered.epoch, Epoch(epochs - 2));
+        let first_lost = seen.recovered.degraded.map(|degraded| degraded.first());
+        assert_eq!(first_lost, Some(Epoch(epochs - 1)));
+    }
+    assert!(new_segments > 0, "no append has begun a segment");
+}
+
+#[test]
 fn session_records_behind_a_corruption_are_kept() {
     let (disk, base, mut store) = written(4);
     assert!(append(&mut store, vec![session_record(7)]));
