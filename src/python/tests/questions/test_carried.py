@@ -85,6 +85,17 @@ class Schedules(unittest.TestCase):
         shop = crowded((ASK, f'Stock.of("a").reserve(1); {ASK}; Stock.of("a").reserve(4)'))
         self.assertEqual(logged(shop.call(*ORDER, "place", 2)), ["3"])
 
+    def test_a_question_sends_its_arguments_as_they_were_when_it_was_asked(self) -> None:
+        # A parameter without an annotation has no codec that would copy the list.
+        count = """def count(self, items) -> int:
+        return len(items)
+    def reserve("""
+        ask = 'items = [1]; self.ask(Stock.of("a").count, items, timeout=5).then(self.reserved, tag)'
+        shop = crowded(("def reserve(", count), (ASK, f"{ask}; items.append(2)"))
+        shop.begin("place", 1)
+        self.assertIn("carried", shop.open())
+        self.assertEqual(logged(shop.deliver()), ["1"])
+
     def test_a_continuation_that_fails_at_its_timeout_can_be_retried(self) -> None:
         shop = crowded(("{self.note}", "{self.note[0]}"))
         shop.begin("place", 2)
