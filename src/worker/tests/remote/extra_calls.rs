@@ -6,11 +6,17 @@ const IDS: usize = 500;
 /// The replies that must ask for extra calls before the worker sends any.
 const REQUESTS_MIN: usize = 256;
 
-/// A worker with the memory of a Raspberry Pi 3B+, whose ids are all known to be quick.
-fn busy_bench(endpoint: &mut Endpoint, text: &str) -> Bench {
+/// A worker with the memory of a Raspberry Pi 3B+, whose ids all wait for their first call.
+fn new_bench() -> Bench {
     let limits = WorkerLimits { memory_bytes: 52 * 1024 * 1024, ..limits() };
     let mut bench = Bench::new(1, limits, module(|_, _| Ok(())));
     send_to_all(&mut bench, "count");
+    bench
+}
+
+/// A worker whose ids are all known to be quick.
+fn busy_bench(endpoint: &mut Endpoint, text: &str) -> Bench {
+    let mut bench = new_bench();
     answer_all(&mut bench, endpoint);
     send_to_all(&mut bench, text);
     bench
@@ -33,6 +39,18 @@ fn answer_unblocked(bench: &mut Bench, endpoint: &mut Endpoint, calls: usize) {
         });
         bench.settle();
     }
+}
+
+/// Lets the first call block, so that the program declines all extra ones behind it. Returns their bodies.
+fn decline_extra_calls(bench: &mut Bench) -> Vec<Bytes> {
+    let mut declined = Vec::new();
+    while let Some(at) = bench.calls.iter().skip(1).position(|(_, call)| call.is_extra) {
+        let (worker, call) = bench.calls.remove(1 + at);
+        declined.push(call.body);
+        bench.tell(worker, WorkerInput::Called { call: call.number, outcome: CallOutcome::DECLINED });
+        bench.settle();
+    }
+    declined
 }
 
 /// The calls in flight that may run at once, and the extra ones.
@@ -72,14 +90,7 @@ fn declined_calls_go_first_within_the_usual_limit_and_count_once() {
         let mut bench = busy_bench(&mut endpoint, "count");
         answer_unblocked(&mut bench, &mut endpoint, REQUESTS_MIN + answered);
 
-        // The first call blocks, and the program declines all extra ones behind it.
-        let mut declined = Vec::new();
-        while let Some(at) = bench.calls.iter().skip(1).position(|(_, call)| call.is_extra) {
-            let (worker, call) = bench.calls.remove(1 + at);
-            declined.push(call.body);
-            bench.tell(worker, WorkerInput::Called { call: call.number, outcome: CallOutcome::DECLINED });
-            bench.settle();
-        }
+        let declined = decline_extra_calls(&mut bench);
         assert_eq!(bench.calls.len(), 24, "after {answered} answers");
 
         bench.end_call(|body| endpoint.answer(body));
@@ -95,5 +106,18 @@ fn declined_calls_go_first_within_the_usual_limit_and_count_once() {
             );
         }
         assert!(bench.events.is_empty(), "{:?}", bench.events);
+    }
+}
+
+#[test]
+fn declined_first_calls_of_new_ids_all_run() {
+    let mut endpoint = endpoint();
+    let mut bench = new_bench();
+    answer_unblocked(&mut bench, &mut endpoint, REQUESTS_MIN + 60);
+    assert!(!decline_extra_calls(&mut bench).is_empty());
+
+    answer_all(&mut bench, &mut endpoint);
+    for id in 0..IDS {
+        assert_eq!(count_at(&mut bench, "program/a", &id.to_string()), long(1), "id {id}");
     }
 }

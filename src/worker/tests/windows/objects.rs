@@ -230,6 +230,13 @@ fn a_removal_by_another_object_closes_the_overdue_windows() {
 }
 
 #[test]
+fn a_timed_removal_follows_a_window_that_the_method_of_another_window_closes() {
+    let mut node = ChargerNode::after_downtime("hours 0, slides 0, at-hour slides 300, expire-by-desk 180");
+    assert_eq!(node.wait(3), ["hour 1", "slide 1", "slide 1"]);
+    assert_eq!(node.stored(), [""; 0]);
+}
+
+#[test]
 fn a_removal_by_another_object_overtakes_the_next_session_through_a_crash() {
     for calls in 0..6 {
         let mut node = ChargerNode::after_downtime("hours 0");
