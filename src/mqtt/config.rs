@@ -342,6 +342,21 @@ pub struct EgressConfig {
 }
 
 impl EgressConfig {
+    /// An egress without a topic of its own, and without any option.
+    pub fn new(qos: Qos, format: PayloadFormat) -> Self {
+        Self {
+            topic: None,
+            source_topic: None,
+            qos,
+            retain: false,
+            format,
+            home_assistant: Vec::new(),
+            keyed_topics: Vec::new(),
+            give_up_after: None,
+            spacing: Duration::ZERO,
+        }
+    }
+
     /// The topic with its placeholders, whether the egress or its output fills them.
     pub fn shown_topic(&self) -> Option<&str> {
         self.topic.as_ref().map(|topic| topic.text.as_str()).or(self.source_topic.as_deref())

@@ -30,6 +30,18 @@ pub(crate) const CORRELATION_DATA: &str = "correlation-data";
 const EGRESS: &str = "fogfun-egress";
 
 impl OutboxRecord {
+    /// A record that is not retained, and has neither a message id nor properties.
+    pub fn new(topic: &str, payload: &[u8], qos: Qos) -> Self {
+        Self {
+            topic: topic.into(),
+            payload: payload.into(),
+            qos,
+            retain: false,
+            message_id: MessageId::NONE,
+            properties: Vec::new(),
+        }
+    }
+
     pub(crate) fn with_egress(mut self, egress: &str) -> Self {
         self.properties.reserve_exact(1);
         self.properties.push((EGRESS.to_owned(), egress.to_owned()));

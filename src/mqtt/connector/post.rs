@@ -139,21 +139,11 @@ const ENTRY_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::connector::MessageId;
-
     use super::*;
 
     #[test]
     fn posts_have_these_bytes() {
-        let record = OutboxRecord {
-            topic: "t".into(),
-            payload: b"x"[..].into(),
-            qos: Qos::ExactlyOnce,
-            retain: false,
-            message_id: MessageId::NONE,
-            properties: Vec::new(),
-        }
-        .with_egress("a/b");
+        let record = OutboxRecord::new("t", b"x", Qos::ExactlyOnce).with_egress("a/b");
         let publish = ReceivedPublish {
             topic: "t".into(),
             payload: "x".into(),

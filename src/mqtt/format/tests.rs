@@ -212,17 +212,8 @@ fn a_message_id_is_unique_within_its_scope() {
 }
 
 fn egress(topic: Option<&str>, format: PayloadFormat) -> EgressConfig {
-    EgressConfig {
-        keyed_topics: Vec::new(),
-        topic: topic.map(|text| TopicTemplate::parse(text).unwrap()),
-        qos: Qos::AtLeastOnce,
-        retain: false,
-        format,
-        home_assistant: Vec::new(),
-        give_up_after: None,
-        source_topic: None,
-        spacing: std::time::Duration::ZERO,
-    }
+    let topic = topic.map(|text| TopicTemplate::parse(text).unwrap());
+    EgressConfig { topic, ..EgressConfig::new(Qos::AtLeastOnce, format) }
 }
 
 fn sent(config: &EgressConfig, value: impl Into<TypedValue>) -> Result<OutboxRecord, String> {

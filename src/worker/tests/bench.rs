@@ -221,15 +221,10 @@ impl Bench {
         let sessions = &mut Arc::get_mut(&mut self.application).unwrap().specification.at_brokers;
         let connector = sessions.iter_mut().find(|connector| connector.name == OUT).unwrap();
         Arc::make_mut(&mut connector.config).role = Role::Egress(EgressConfig {
-            keyed_topics: Vec::new(),
             topic: TopicTemplate::parse(topic).ok(),
-            qos: Qos::ExactlyOnce,
             retain: true,
-            format: PayloadFormat::Text,
             home_assistant: entities,
-            give_up_after: None,
-            source_topic: None,
-            spacing: Duration::ZERO,
+            ..EgressConfig::new(Qos::ExactlyOnce, PayloadFormat::Text)
         });
         self.restart(workers);
     }

@@ -238,12 +238,8 @@ pub(super) fn publish(id: u16, qos: Qos, dup: bool, topic: &'static str, payload
 pub(super) fn out(qos: Qos, payload: &'static str) -> OutboxRecord {
     let id = format!("id-{}", payload.get(..8).unwrap_or(payload));
     OutboxRecord {
-        topic: "out".into(),
-        payload: payload.as_bytes().into(),
-        qos,
-        retain: false,
         message_id: MessageId::from_text(&id).unwrap(),
-        properties: vec![],
+        ..OutboxRecord::new("out", payload.as_bytes(), qos)
     }
 }
 

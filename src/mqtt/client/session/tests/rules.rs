@@ -327,12 +327,8 @@ fn what_the_broker_cannot_take_is_refused_unsent_or_lowered() {
 fn what_no_packet_can_carry_is_refused_wherever_it_came_from() {
     let long = "x".repeat(65_536);
     let of = |topic: &str, name: &str, value: &str| OutboxRecord {
-        topic: topic.into(),
-        payload: b"a"[..].into(),
-        qos: Qos::ExactlyOnce,
-        retain: false,
-        message_id: MessageId::NONE,
         properties: vec![(name.into(), value.into())],
+        ..OutboxRecord::new(topic, b"a", Qos::ExactlyOnce)
     };
     let records = [
         of(&long, "name", "value"),
