@@ -582,6 +582,36 @@ impl InboundHandshakes {
             + self.once.len() * (size_of::<Qos1Publish>() + MAP_ENTRY_BYTES)
             + self.finished.memory_bytes()
     }
+
+    /// Panics if the handshakes and their indexes contradict each other.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        self.window.check_progress();
+        assert!(self.probed.unwrap_or(0) <= self.unproven.len(), "a PINGRESP would prove too many PUBCOMPs");
+
+        for (id, number) in &self.by_packet {
+            let entry = self.window.entry(*number).filter(|entry| entry.state != HandshakeState::Done);
+            assert_eq!(
+                entry.map(|entry| entry.of.packet_id),
+                Some(*id),
+                "a packet id has outlived its entry"
+            );
+        }
+
+        for (number, entry) in self.window.iter() {
+            if entry.state == HandshakeState::Open {
+                let is_known = self.by_packet.contains_key(&entry.of.packet_id);
+                assert!(is_known, "a repeat of entry {number} would count as new");
+                let is_unproven = self.unproven.iter().any(|(unproven, _)| *unproven == number);
+                assert!(!is_unproven, "a PINGRESP would finish entry {number} before its PUBREL");
+            }
+        }
+
+        for (id, once) in &self.once {
+            let awaits_commit = self.once_order.contains(&(once.serial, *id));
+            assert_ne!(once.committed, awaits_commit, "packet {id} must be committed or await its commit");
+        }
+    }
 }
 
 /// Logs that the broker resent a finished record, or resent one without DUP. Both mean that it has lost

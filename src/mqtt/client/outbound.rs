@@ -623,6 +623,26 @@ impl Outbound {
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes + self.window.memory_bytes() + self.instant.len() * size_of::<OutboxRecord>()
     }
+
+    /// Panics if the parts of the outbox contradict each other.
+    #[cfg(test)]
+    pub(super) fn check_invariants(&self) {
+        self.window.check_progress();
+        let records = self.stored_records().chain(&self.instant);
+        assert_eq!(self.bytes, records.map(record_bytes).sum::<usize>(), "the outbox miscounts its bytes");
+        assert!(self.cursor <= self.window.committed(), "an entry was sent before its commit");
+
+        for (number, entry) in self.window.iter() {
+            let is_unfinished = matches!(entry.state, HandshakeState::Open | HandshakeState::Released { .. });
+            assert_eq!(entry.of.record.is_some(), is_unfinished, "entry {number} and its record disagree");
+
+            if entry.state == HandshakeState::Open {
+                let is_queued = number >= self.cursor || self.pace.is_postponed(number);
+                let is_in_flight = entry.of.qos.is_some();
+                assert_ne!(is_queued, is_in_flight, "entry {number} must be either queued or in flight");
+            }
+        }
+    }
 }
 
 pub(super) fn packet_id(number: u64) -> u16 {

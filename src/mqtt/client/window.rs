@@ -166,6 +166,21 @@ impl<T: Default> HandshakeWindow<T> {
         self.releasing.clear();
         entries
     }
+
+    /// Panics if the progress for the log would give a handshake another state after a restart.
+    #[cfg(test)]
+    pub(super) fn check_progress(&self) {
+        for (number, entry) in self.iter() {
+            let stage = match entry.state {
+                HandshakeState::Open => HandshakeStage::Open,
+                HandshakeState::Released { .. } => HandshakeStage::Released,
+                HandshakeState::Done => HandshakeStage::Done,
+                // A frame deletes this entry, whatever its progress is.
+                HandshakeState::Refused => continue,
+            };
+            assert_eq!(self.recorder.progress.mark(number), stage, "the progress of entry {number} is wrong");
+        }
+    }
 }
 
 impl<T> Deref for HandshakeWindow<T> {

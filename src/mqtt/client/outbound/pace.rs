@@ -72,6 +72,11 @@ impl PublishPacer {
         is_admitted
     }
 
+    #[cfg(test)]
+    pub(super) fn is_postponed(&self, number: u64) -> bool {
+        self.postponed.contains(&number)
+    }
+
     /// Removes and returns the first postponed entry, if it may be published now.
     pub(super) fn pop_postponed(&mut self, now: Instant) -> Option<u64> {
         if !self.postponed.is_empty() && self.admit(now) { self.postponed.pop_first() } else { None }

@@ -2,6 +2,7 @@ mod bench;
 mod birth;
 mod brokers;
 mod catch_up;
+mod combined_faults;
 mod done;
 mod intake;
 mod older_save;
@@ -69,17 +70,7 @@ pub(super) fn ingress(protocol: Protocol, qos: Qos, filters: &[&str]) -> Session
 }
 
 pub(super) fn egress(protocol: Protocol, qos: Qos) -> SessionConfig {
-    let role = Role::Egress(EgressConfig {
-        keyed_topics: Vec::new(),
-        topic: None,
-        qos,
-        retain: false,
-        format: PayloadFormat::Raw,
-        home_assistant: Vec::new(),
-        give_up_after: None,
-        source_topic: None,
-        spacing: std::time::Duration::ZERO,
-    });
+    let role = Role::Egress(EgressConfig::new(qos, PayloadFormat::Raw));
     config("test/out", protocol, role)
 }
 
@@ -103,7 +94,7 @@ fn expected() -> Vec<String> {
 fn qos_2_is_exactly_once_and_in_order_when_connections_break() {
     for protocol in [Protocol::V5, Protocol::V311] {
         for seed in 0..quick_or_thorough(15, 150) {
-            let faults = Faults { breaks: 30, crashes: 0, restarts: 0 };
+            let faults = Faults { breaks: 30, ..Faults::default() };
             assert_eq!(relay(seed, protocol, Qos::ExactlyOnce, faults, false), expected(), "seed {seed}");
         }
     }
@@ -113,7 +104,7 @@ fn qos_2_is_exactly_once_and_in_order_when_connections_break() {
 fn qos_2_is_exactly_once_and_in_order_across_crashes() {
     for protocol in [Protocol::V5, Protocol::V311] {
         for seed in 0..quick_or_thorough(30, 300) {
-            let faults = Faults { breaks: 10, crashes: 30, restarts: 5 };
+            let faults = Faults { breaks: 10, crashes: 30, restarts: 5, ..Faults::default() };
             assert_eq!(relay(seed, protocol, Qos::ExactlyOnce, faults, false), expected(), "seed {seed}");
         }
     }
@@ -122,7 +113,7 @@ fn qos_2_is_exactly_once_and_in_order_across_crashes() {
 #[test]
 fn the_duplicate_filter_tolerates_a_broker_that_publishes_after_pubrel() {
     for seed in 0..quick_or_thorough(30, 300) {
-        let faults = Faults { breaks: 30, crashes: 10, restarts: 0 };
+        let faults = Faults { breaks: 30, crashes: 10, ..Faults::default() };
         assert_eq!(relay(seed, Protocol::V5, Qos::ExactlyOnce, faults, true), expected(), "seed {seed}");
     }
 }
@@ -131,7 +122,7 @@ fn the_duplicate_filter_tolerates_a_broker_that_publishes_after_pubrel() {
 fn qos_1_loses_nothing_across_crashes() {
     for protocol in [Protocol::V5, Protocol::V311] {
         for seed in 0..quick_or_thorough(15, 150) {
-            let faults = Faults { breaks: 10, crashes: 30, restarts: 5 };
+            let faults = Faults { breaks: 10, crashes: 30, restarts: 5, ..Faults::default() };
             relay(seed, protocol, Qos::AtLeastOnce, faults, false);
         }
     }
@@ -139,6 +130,5 @@ fn qos_1_loses_nothing_across_crashes() {
 
 #[test]
 fn qos_1_without_faults_is_in_order_and_once() {
-    let none = Faults { breaks: 0, crashes: 0, restarts: 0 };
-    assert_eq!(relay(1, Protocol::V5, Qos::AtLeastOnce, none, false), expected());
+    assert_eq!(relay(1, Protocol::V5, Qos::AtLeastOnce, Faults::default(), false), expected());
 }

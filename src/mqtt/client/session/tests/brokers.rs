@@ -13,7 +13,7 @@ const PACKET_ID_IN_USE: u8 = 0x91;
 fn qos_2_is_exactly_once_at_a_broker_that_trusts_dup() {
     for protocol in [Protocol::V5, Protocol::V311] {
         for seed in 0..quick_or_thorough(15, 150) {
-            let faults = Faults { breaks: 20, crashes: 30, restarts: 5 };
+            let faults = Faults { breaks: 20, crashes: 30, restarts: 5, ..Faults::default() };
             let settings = BrokerSettings { trusts_dup: true, ..BrokerSettings::default() };
             let mut world = World::with_broker(seed, protocol, Qos::ExactlyOnce, faults, settings);
             assert_eq!(world.run(60), expected(), "seed {seed}");

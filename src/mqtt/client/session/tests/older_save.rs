@@ -66,6 +66,27 @@ fn what_a_broker_gives_again_from_an_older_save_is_not_applied_again() {
 }
 
 #[test]
+fn repeats_from_an_older_save_are_still_dropped_after_a_closed_intake() {
+    let mut bench = listener_that_finished(3);
+    bench.lose_connection();
+    bench.input(ConnectorInput::Intake(IntakeState::Closed));
+    bench.connack(true);
+
+    // The broker may hold its repeats back until this record is acknowledged, so a PINGRESP proves nothing.
+    bench.publish_in(9, Qos::AtLeastOnce, true, "new");
+    for _ in 0..4 {
+        answer_ping(&mut bench);
+    }
+
+    bench.input(ConnectorInput::Intake(IntakeState::Open));
+    for id in 1..=3 {
+        bench.publish_in(id, Qos::ExactlyOnce, true, "x");
+    }
+    let payloads: Vec<_> = bench.published.iter().map(|publish| publish.payload.clone()).collect();
+    assert_eq!(payloads, ["new"]);
+}
+
+#[test]
 fn what_was_open_when_the_node_died_is_remembered_once_it_is_finished() {
     let config = || ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
     let mut first = listener_that_finished(2);

@@ -129,3 +129,18 @@ fn status_has_the_period_of_a_lost_session_only_for_an_ingress_with_qos_1_or_2()
         }
     }
 }
+
+#[test]
+fn a_released_result_survives_a_lost_session_that_a_crash_follows() {
+    let mut first = speaker_that_released();
+    first.lose_connection();
+    first.connack(false);
+    first.sync();
+
+    // The log has the new session, but no commit has moved the result into it.
+    let mut bench = Bench::recover(egress(Protocol::V5, Qos::ExactlyOnce), SessionStart::Resume, first.log);
+    bench.connack(true);
+    bench.sync();
+    bench.commit();
+    assert_eq!(publishes(&bench.said()), [(false, 1, "x".into())]);
+}

@@ -1,6 +1,6 @@
 //! A seeded, single-threaded simulation of a relay (ingress, function, egress), its store and a broker.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::BytesMut;
 use fogfun_core::state::frame;
@@ -12,11 +12,15 @@ use crate::codec::{self, Publish};
 use crate::fake_broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
 
 /// Fault rates, per thousand steps.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Faults {
     pub(super) breaks: u64,
     pub(super) crashes: u64,
     pub(super) restarts: u64,
+    /// The intake closes, or opens again.
+    pub(super) intake_changes: u64,
+    pub(super) lost_ingress_sessions: u64,
+    pub(super) lost_egress_sessions: u64,
 }
 
 enum Logged {
@@ -49,13 +53,23 @@ pub(super) struct World {
     publisher: BytesMut,
     subscriber: BytesMut,
     seen: Vec<String>,
-    next_message: u64,
+    /// The payloads that the publisher has sent.
+    published: Vec<String>,
+    /// The payloads that the broker may have lost with a session.
+    pub(super) excused: BTreeSet<String>,
+    intake: IntakeState,
     qos: Qos,
     pub(super) events: BTreeMap<&'static str, u64>,
 }
 
+/// The places of the two sessions.
+const INGRESS: usize = 0;
+const EGRESS: usize = 1;
+/// The connections of the two clients.
 const PUBLISHER: u64 = 1;
 const SUBSCRIBER: u64 = 2;
+/// A topic this long is on the heap, so that the outbox has bytes to count.
+const RESULT_TOPIC: &str = "out/of/the/function/that/relays";
 
 impl World {
     pub(super) fn new(seed: u64, protocol: Protocol, qos: Qos, faults: Faults, mistake: bool) -> Self {
@@ -87,7 +101,9 @@ impl World {
             publisher: BytesMut::new(),
             subscriber: BytesMut::new(),
             seen: Vec::new(),
-            next_message: 0,
+            published: Vec::new(),
+            excused: BTreeSet::new(),
+            intake: IntakeState::Open,
             qos,
             events: BTreeMap::new(),
         };
@@ -131,7 +147,12 @@ impl World {
             session.start(self.now);
             self.sessions.push(session);
         }
-        self.drain();
+        self.set_intake(self.intake);
+    }
+
+    fn set_intake(&mut self, intake: IntakeState) {
+        self.intake = intake;
+        self.input(INGRESS, ConnectorInput::Intake(intake));
     }
 
     fn input(&mut self, place: usize, input: ConnectorInput) {
@@ -144,6 +165,8 @@ impl World {
             while let Some(output) = self.sessions[place].poll_output() {
                 self.on_output(place, output);
             }
+            self.sessions[place].inbound.check_invariants();
+            self.sessions[place].outbound.check_invariants();
         }
     }
 
@@ -168,16 +191,9 @@ impl World {
                 }
             }
             SessionOutput::Publish(received) => {
-                self.next_message += 1;
-                let record = OutboxRecord {
-                    topic: "out/x".into(),
-                    payload: received.payload.into(),
-                    qos: self.qos,
-                    retain: false,
-                    message_id: MessageId::from_text(&format!("m{}", self.next_message)).unwrap(),
-                    properties: vec![],
-                };
-                self.sessions[1].send(record);
+                let message_id = MessageId::from_text(str::from_utf8(&received.payload).unwrap()).unwrap();
+                let record = OutboxRecord::new(RESULT_TOPIC, &received.payload, self.qos);
+                self.sessions[EGRESS].send(OutboxRecord { message_id, ..record });
             }
             SessionOutput::SessionEntry { number, key, value, .. } => {
                 self.log.push(Logged::Record { session, number, key, value })
@@ -185,26 +201,30 @@ impl World {
             SessionOutput::Refused { .. } | SessionOutput::Oversized { .. } => {
                 panic!("nothing is refused here")
             }
-            SessionOutput::Event(event) => {
-                *self.events.entry(event.kind.as_str()).or_default() += 1;
-                assert!(
-                    ![
-                        "broker-broke-protocol",
-                        "packet-id-reused",
-                        "receive-maximum-exceeded",
-                        "session-lost",
-                        "session-renewed"
-                    ]
-                    .contains(&event.kind.as_str()),
-                    "{event:?}"
-                );
-            }
+            SessionOutput::Event(event) => self.on_event(event.kind.as_str(), &event.text),
             SessionOutput::GiveWay { until } => {
                 for session in 0..2 {
                     self.input(session, ConnectorInput::GiveWay { until });
                 }
             }
             SessionOutput::Leave { .. } | SessionOutput::Stopped => {}
+        }
+    }
+
+    fn on_event(&mut self, kind: &'static str, text: &str) {
+        *self.events.entry(kind).or_default() += 1;
+        let loses_sessions = self.faults.lost_ingress_sessions + self.faults.lost_egress_sessions > 0;
+        match kind {
+            "broker-broke-protocol" | "receive-maximum-exceeded" => panic!("{kind}: {text}"),
+            "packet-id-reused" | "session-lost" | "session-renewed" => {
+                assert!(loses_sessions, "{kind}: {text}")
+            }
+            // The egress may lose a result only if it names its message id, which is the payload here.
+            "release-unproven" if self.faults.lost_egress_sessions > 0 => {
+                let named = self.published.iter().filter(|payload| text.contains(*payload));
+                self.excused.extend(named.cloned());
+            }
+            _ => {}
         }
     }
 
@@ -310,28 +330,13 @@ impl World {
         for _ in 0..600 {
             self.step(false);
         }
-        let mut published = 0;
         for step in 0..100_000 {
-            if published < records && step % 12 == 0 {
-                let publish = Publish {
-                    dup: false,
-                    qos: Qos::ExactlyOnce,
-                    retain: false,
-                    id: u16::try_from(published + 1).unwrap(),
-                    topic: Bytes::from_static(b"in/x"),
-                    alias: None,
-                    payload: format!("{published:03}").into(),
-                    response_topic: None,
-                    correlation_data: None,
-                    subscription_ids: Vec::new(),
-                    user_properties: vec![],
-                };
-                self.client(PUBLISHER, &Packet::Publish(publish));
-                published += 1;
+            if self.published.len() < records && step % 12 == 0 {
+                self.publish();
             }
             let is_faulty = step < records * 30;
             self.step(is_faulty);
-            if !is_faulty && step % 500 == 0 && records <= self.distinct() && self.is_at_rest() {
+            if !is_faulty && step % 500 == 0 && self.missing().is_empty() && self.is_at_rest() {
                 break;
             }
         }
@@ -345,34 +350,43 @@ impl World {
         self.seen.clone()
     }
 
-    fn distinct(&self) -> usize {
-        self.seen.iter().collect::<std::collections::BTreeSet<_>>().len()
+    fn publish(&mut self) {
+        let number = self.published.len();
+        let payload = format!("{number:03}");
+        let publish = Publish::new("in/x", payload.clone(), Qos::ExactlyOnce);
+        let id = u16::try_from(number + 1).unwrap();
+        self.client(PUBLISHER, &Packet::Publish(Publish { id, ..publish }));
+
+        let is_subscribed = self.broker.is_subscribed(self.configs[INGRESS].name.as_str());
+        if self.faults.lost_ingress_sessions > 0 && !is_subscribed {
+            self.excused.insert(payload.clone());
+        }
+        self.published.push(payload);
+    }
+
+    /// The payloads that the subscriber must still receive.
+    pub(super) fn missing(&self) -> Vec<String> {
+        let is_missing = |payload: &&String| !self.seen.contains(payload) && !self.excused.contains(*payload);
+        self.published.iter().filter(is_missing).cloned().collect()
     }
 
     fn is_at_rest(&self) -> bool {
+        // If the ingress misses the loss of its session, a handshake stays until its packet id is reused.
+        let may_keep_accepted = self.faults.lost_ingress_sessions > 0;
         self.sessions.iter().all(|session| {
             let status = session.status();
-            status.connection == "connected" && status.outbox_entries == 0 && status.accepted_unfinished == 0
+            status.connection == "connected"
+                && status.outbox_entries == 0
+                && (status.accepted_unfinished == 0 || may_keep_accepted)
         })
     }
 
     fn step(&mut self, is_faulty: bool) {
         self.now += Duration::from_micros((self.random >> 20) % 700);
         if is_faulty {
-            let roll = self.chance(1000) as u64;
-            let Faults { breaks, crashes, restarts } = self.faults;
-            if roll < breaks {
-                if let Some(pipe) = self.random_pipe() {
-                    self.break_both(pipe);
-                }
-            } else if roll < breaks + crashes {
-                self.crash();
-            } else if roll < breaks + crashes + restarts {
-                let open: Vec<u64> = self.pipes.keys().copied().collect();
-                for pipe in open {
-                    self.break_both(pipe);
-                }
-            }
+            self.draw_fault();
+        } else if self.intake != IntakeState::Open {
+            self.set_intake(IntakeState::Open);
         }
         match self.chance(6) {
             0 => self.move_up(),
@@ -382,6 +396,45 @@ impl World {
             4 => self.serve_clients(),
             _ => self.timeouts(),
         }
+    }
+
+    fn draw_fault(&mut self) {
+        let roll = self.chance(1000) as u64;
+        let mut bound = 0;
+        let mut is_drawn = |rate: u64| {
+            bound += rate;
+            roll < bound
+        };
+
+        if is_drawn(self.faults.breaks) {
+            if let Some(pipe) = self.random_pipe() {
+                self.break_both(pipe);
+            }
+        } else if is_drawn(self.faults.crashes) {
+            self.crash();
+        } else if is_drawn(self.faults.restarts) {
+            let open: Vec<u64> = self.pipes.keys().copied().collect();
+            for pipe in open {
+                self.break_both(pipe);
+            }
+        } else if is_drawn(self.faults.intake_changes) {
+            let is_open = self.intake == IntakeState::Open;
+            self.set_intake(if is_open { IntakeState::Closed } else { IntakeState::Open });
+        } else if is_drawn(self.faults.lost_ingress_sessions) {
+            self.excused.extend(self.missing());
+            self.lose_session(INGRESS);
+        } else if is_drawn(self.faults.lost_egress_sessions) {
+            self.lose_session(EGRESS);
+        }
+    }
+
+    fn lose_session(&mut self, session: usize) {
+        let own = self.pipes.iter().filter(|(_, pipe)| pipe.session == session);
+        let open: Vec<u64> = own.map(|(number, _)| *number).collect();
+        for pipe in open {
+            self.break_both(pipe);
+        }
+        self.broker.lose_session(self.now, self.configs[session].name.as_str());
     }
 
     fn random_pipe(&mut self) -> Option<u64> {
