@@ -38,6 +38,9 @@ pub enum ListenerInput {
     TroubleEnded {
         kind: AlarmKind,
     },
+    /// A test asks the queue of each session to check its invariants.
+    #[cfg(feature = "testing")]
+    CheckInvariants,
     /// The node's metrics that have changed, as topics and payloads. An empty payload clears a topic.
     Metrics(Vec<(String, String)>),
     /// A client has connected. Connection numbers ascend. If a standby board has forwarded the connection,

@@ -89,6 +89,10 @@ impl Server {
             ListenerInput::TroubleEnded { kind } => {
                 context.state.status.troubles.retain(|trouble| trouble.kind != kind)
             }
+            #[cfg(feature = "testing")]
+            ListenerInput::CheckInvariants => {
+                self.sessions.iter().for_each(|session| session.queue.check_invariants(context));
+            }
             ListenerInput::Metrics(metrics) => {
                 for (topic, payload) in metrics {
                     self.dispatcher.relay_metric(&topic, &payload, &mut self.sessions, context);

@@ -374,6 +374,34 @@ impl DeliveryQueue {
         self.stored_bytes
     }
 
+    /// Panics if the parts of the queue contradict each other or the storage, which must be undamaged.
+    #[cfg(feature = "testing")]
+    pub(crate) fn check_invariants(&self, context: &mut ListenerContext<'_>) {
+        let entry_bytes: usize = self.entries.iter().map(QueueEntry::memory_bytes).sum();
+        assert_eq!(self.entry_bytes, entry_bytes, "the queue miscounts its memory");
+
+        let in_flight: Vec<u64> = self.flights.iter().map(|flight| flight.number).collect();
+        let queued = self.entries.iter().map(|entry| entry.number);
+        let numbers = in_flight.iter().copied().chain(queued).chain([self.next]);
+        assert!(numbers.is_sorted_by(|a, b| a < b), "the records are out of order");
+        assert!(in_flight.iter().all(|number| *number < self.unsent), "a record in flight would be resent");
+
+        let mut records = 0;
+        let mut bytes = 0;
+        self.scan(0, context, &mut |number, value| {
+            let is_queued = (self.unsent..self.next).contains(&number);
+            assert!(
+                is_queued || in_flight.contains(&number),
+                "record {number} is neither queued nor in flight"
+            );
+            records += 1;
+            bytes += u64::from(stored_bytes_of(value));
+            ControlFlow::Continue(())
+        });
+        assert_eq!(self.stored_records, records, "the queue miscounts its stored records");
+        assert_eq!(self.stored_bytes, bytes, "the queue miscounts its stored bytes");
+    }
+
     /// The number of the first numbered record that may still be unsent. If all are sent, the next number to
     /// assign.
     fn first_unsent(&self) -> u64 {

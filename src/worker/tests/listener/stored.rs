@@ -1,5 +1,7 @@
 //! What the listener stores, and what becomes of it over starts and upgrades.
 
+mod combined_faults;
+
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::SessionStart;
 use fogfun_core::state::key::{Key, KeyKind};
