@@ -146,9 +146,22 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, DataUse)> {
         },
         Command::Snapshot(snapshot) => match &mut snapshot.command {
             SnapshotCommand::Create(create) => (&mut create.data, DataUse::Keeps),
-            _ => return None,
+            SnapshotCommand::List(_) | SnapshotCommand::Inspect(_) | SnapshotCommand::Restore(_) => {
+                return None;
+            }
         },
-        _ => return None,
+        Command::New(_)
+        | Command::Dev(_)
+        | Command::Run(_)
+        | Command::Replica(_)
+        | Command::Check(_)
+        | Command::Demo(_)
+        | Command::Serve(_)
+        | Command::Logs(_)
+        | Command::Deploy(_)
+        | Command::Install(_)
+        | Command::Uninstall(_)
+        | Command::Sim(_) => return None,
     })
 }
 

@@ -49,7 +49,35 @@ impl AdminRequest {
             | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => Some(id),
             Self::Migrate { .. } | Self::MigrationProgress => Some(MIGRATION_ID),
             Self::EntitySettingsGet | Self::EntitySettingsSet { .. } => Some(ENTITY_SETTINGS_ID),
-            _ => None,
+            Self::Status
+            | Self::StateList { .. }
+            | Self::IdList { .. }
+            | Self::Why { .. }
+            | Self::JournalFlush
+            | Self::JournalErase
+            | Self::Timers { .. }
+            | Self::StoredStates { .. }
+            | Self::Objects { .. }
+            | Self::RetainedList { .. }
+            | Self::ClientList { .. }
+            | Self::Binds { .. }
+            | Self::RecordSend { .. }
+            | Self::DeadLetterList { .. }
+            | Self::DeadLetterGroups
+            | Self::DeadLetterCount { .. }
+            | Self::DeadLetterRetry { .. }
+            | Self::DeadLetterDrop { .. }
+            | Self::MessageCount { .. }
+            | Self::MessageDrop { .. }
+            | Self::ClientQueueCount { .. }
+            | Self::ClientQueueDrop { .. }
+            | Self::MessageSetAside { .. }
+            | Self::AcceptDegraded
+            | Self::Snapshot
+            | Self::Recover
+            | Self::AddBoards
+            | Self::RemoveBoards { .. }
+            | Self::HandOver { .. } => None,
         }
     }
 
@@ -57,14 +85,54 @@ impl AdminRequest {
     /// replaces the merged reply, unless that reply is a count above zero. Statuses are not merged; the first
     /// one is returned.
     pub fn merge(&self, answers: Vec<AdminReply>) -> AdminReply {
-        let entries_max = match self {
+        merge(answers, usize::try_from(self.entries_max()).unwrap_or(usize::MAX))
+    }
+
+    /// The most entries that the merged reply may have.
+    fn entries_max(&self) -> u32 {
+        match self {
             Self::StateList { entries_max, .. }
             | Self::IdList { entries_max, .. }
             | Self::Timers { entries_max, .. }
             | Self::DeadLetterList { entries_max, .. } => *entries_max,
-            _ => u32::MAX,
-        };
-        merge(answers, usize::try_from(entries_max).unwrap_or(usize::MAX))
+            Self::Status
+            | Self::Why { .. }
+            | Self::JournalFlush
+            | Self::JournalErase
+            | Self::StateGet { .. }
+            | Self::StateSet { .. }
+            | Self::StateDelete { .. }
+            | Self::Migrate { .. }
+            | Self::MigrationProgress
+            | Self::StoredStates { .. }
+            | Self::Objects { .. }
+            | Self::EntitySettingsGet
+            | Self::EntitySettingsSet { .. }
+            | Self::RetainedList { .. }
+            | Self::ClientList { .. }
+            | Self::ObjectDelete { .. }
+            | Self::TimerCancel { .. }
+            | Self::Binds { .. }
+            | Self::RecordSend { .. }
+            | Self::DeadLetterGroups
+            | Self::DeadLetterCount { .. }
+            | Self::DeadLetterRetry { .. }
+            | Self::DeadLetterDrop { .. }
+            | Self::DeadLetterAdd { .. }
+            | Self::MessageCount { .. }
+            | Self::MessageDrop { .. }
+            | Self::ClientQueueCount { .. }
+            | Self::ClientQueueDrop { .. }
+            | Self::MessageSetAside { .. }
+            | Self::MessageSend { .. }
+            | Self::Trigger { .. }
+            | Self::AcceptDegraded
+            | Self::Snapshot
+            | Self::Recover
+            | Self::AddBoards
+            | Self::RemoveBoards { .. }
+            | Self::HandOver { .. } => u32::MAX,
+        }
     }
 }
 
@@ -182,7 +250,25 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
         (AdminReply::Done { count }, AdminReply::Done { count: more }) => {
             AdminReply::Done { count: count + more }
         }
-        (one, _) => one,
+        // All workers give the same kind of reply to one request, so these arms are only for completeness.
+        (one @ (AdminReply::State { .. } | AdminReply::Ids { .. } | AdminReply::DeadLetters { .. }), _) => {
+            one
+        }
+        (one @ (AdminReply::Timers { .. } | AdminReply::DeadLetterGroups { .. }), _) => one,
+        (one @ (AdminReply::Objects { .. } | AdminReply::Done { .. }), _) => one,
+        // These replies are not joined, so the first worker's counts.
+        (
+            one @ (AdminReply::Status(_)
+            | AdminReply::Why(_)
+            | AdminReply::EntitySettings { .. }
+            | AdminReply::Retained { .. }
+            | AdminReply::Clients { .. }
+            | AdminReply::Migration { .. }
+            | AdminReply::StoredStates { .. }
+            | AdminReply::Damaged { .. }
+            | AdminReply::Error { .. }),
+            _,
+        ) => one,
     }
 }
 

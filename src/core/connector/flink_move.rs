@@ -93,7 +93,33 @@ impl MovePhase {
             | RecordSend { .. }
             | DeadLetterRetry { .. }
             | MessageSend { .. } => self.closes_ingresses().then_some(MOVING),
-            _ => None,
+            Status
+            | JournalFlush
+            | JournalErase
+            | MigrationProgress
+            | StoredStates { .. }
+            | EntitySettingsGet
+            | EntitySettingsSet { .. }
+            | RetainedList { .. }
+            | ClientList { .. }
+            | Binds { .. }
+            | DeadLetterList { .. }
+            | DeadLetterGroups
+            | DeadLetterCount { .. }
+            | DeadLetterDrop { .. }
+            | DeadLetterAdd { .. }
+            | MessageCount { .. }
+            | MessageDrop { .. }
+            | ClientQueueCount { .. }
+            | ClientQueueDrop { .. }
+            | MessageSetAside { .. }
+            | Trigger { .. }
+            | AcceptDegraded
+            | Snapshot
+            | Recover
+            | AddBoards
+            | RemoveBoards { .. }
+            | HandOver { .. } => None,
         }
     }
 }
