@@ -241,7 +241,7 @@ impl ErrorCollector {
     }
 
     /// Adds an error only if there is none yet, because it may just be a consequence of an earlier one.
-    pub fn add_unless_any(&mut self, place: Span, message: &str, help: String) {
+    pub fn add_if_first(&mut self, place: Span, message: &str, help: String) {
         if self.errors.is_empty() {
             self.add(place, message, help);
         }

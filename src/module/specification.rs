@@ -56,7 +56,7 @@ impl Specification {
         share_broker(&mut documents, &mut errors);
         if documents.is_empty() {
             let help = "for example a document of kind `fogfun.mqtt.v1/ingress`".to_owned();
-            errors.add_unless_any(Span::NOWHERE, "the file is empty", help);
+            errors.add_if_first(Span::NOWHERE, "the file is empty", help);
         }
 
         if let [only] = documents.as_slice()

@@ -37,7 +37,7 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
 
     if read.is_empty() {
         let help = "there is nothing to translate".to_owned();
-        errors.add_unless_any(Span::NOWHERE, "the file is empty", help);
+        errors.add_if_first(Span::NOWHERE, "the file is empty", help);
     }
 
     let mut written = Vec::new();

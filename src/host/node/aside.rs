@@ -27,16 +27,16 @@ use crate::cluster::exclusion_markers::LEFT_BEHIND;
 /// `entries` committed entries that the leader lacks. If the write fails, the member detects the conflict
 /// again.
 pub(super) fn position(data: &Path, entries: u64) {
-    let marker = data.join(GIVES_UP);
+    let marker = data.join(GIVE_UP_MARKER_PATH);
     if let Err(error) = replace_file(&marker, &format!("{entries} {}", unused_name(data, "given-up"))) {
         log::error!("{}: {error}", marker.display());
     }
 }
 
-/// If the marker file `GIVES_UP` exists, moves the base and the log segments to the directory that it names,
+/// If the marker file `GIVE_UP_MARKER_PATH` exists, moves the base and the log segments to the directory that it names,
 /// and records the loss. `log` is the locked directory of the log.
 pub(super) fn settle(data: &Path, log: &mut FileDisk) -> io::Result<()> {
-    let Ok(marker) = fs::read_to_string(data.join(GIVES_UP)) else { return Ok(()) };
+    let Ok(marker) = fs::read_to_string(data.join(GIVE_UP_MARKER_PATH)) else { return Ok(()) };
     let parsed =
         marker.split_once(' ').and_then(|(entries, name)| Some((entries.parse::<u64>().ok()?, name)));
     if let Some((entries, name)) = parsed {
@@ -50,7 +50,7 @@ pub(super) fn settle(data: &Path, log: &mut FileDisk) -> io::Result<()> {
         fogfun_store::note_given_up(log, entries, text.clone()).map_err(io::Error::other)?;
         log::error!("{}: {text}, in {}", AlarmKind::CopyNeeded, data.display());
     }
-    fs::remove_file(data.join(GIVES_UP))?;
+    fs::remove_file(data.join(GIVE_UP_MARKER_PATH))?;
     log.sync_directory()
 }
 
@@ -107,7 +107,7 @@ fn unused_name(data: &Path, prefix: &str) -> String {
 
 /// The marker file that makes the next start move the data aside. It contains the number of log entries that
 /// are given up, a space, and the name of the target directory.
-const GIVES_UP: &str = "log/gives-up";
+const GIVE_UP_MARKER_PATH: &str = "log/gives-up";
 
 #[cfg(test)]
 mod tests {
@@ -124,19 +124,19 @@ mod tests {
         let files = ["base/data.mdb", "log/log-0000000000000002"];
         files.iter().for_each(|file| fs::write(data.join(file), file).unwrap());
         position(data, 30);
-        let marker = fs::read_to_string(data.join(GIVES_UP)).unwrap();
+        let marker = fs::read_to_string(data.join(GIVE_UP_MARKER_PATH)).unwrap();
         let aside = data.join(marker.strip_prefix("30 ").unwrap());
         settle(data, &mut log).unwrap();
         // As after a power cut between the base and the segment.
         fs::rename(aside.join(files[1]), data.join(files[1])).unwrap();
-        fs::write(data.join(GIVES_UP), marker).unwrap();
+        fs::write(data.join(GIVE_UP_MARKER_PATH), marker).unwrap();
         settle(data, &mut log).unwrap();
 
         for file in files {
             assert_eq!(fs::read_to_string(aside.join(file)).unwrap(), file);
             assert!(!data.join(file).exists());
         }
-        assert!(is_outside(&aside) && !is_outside(data) && !data.join(GIVES_UP).exists());
+        assert!(is_outside(&aside) && !is_outside(data) && !data.join(GIVE_UP_MARKER_PATH).exists());
         assert_eq!(fogfun_store::identity(&mut log).unwrap(), 77);
         assert_eq!(fogfun_store::identity(&mut FileDisk::open(&aside.join("log")).unwrap()).unwrap(), 77);
     }

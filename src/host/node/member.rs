@@ -102,7 +102,7 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
     // If other boards may run on this machine, a follower leaves the live page's port closed, because the
     // active board needs it.
     let page = if others.shares_machine { None } else { start.page };
-    let about = start::about(&recovered, &start.board);
+    let host_status = start::host_status(&recovered, &start.board);
     let store_path = StoreHandle::default();
     let snapshots =
         SnapshotSource::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
@@ -120,7 +120,7 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
     let member_thread = board.spawn_member(&services, &others, &recovered, standing)?;
     supervisor.ready();
 
-    let follower = FollowerLoop::new(&board, &services, snapshots, about);
+    let follower = FollowerLoop::new(&board, &services, snapshots, host_status);
     let relaying = or(board.pass_clients_on(ports.as_ref()), board.serve_http(&services, page));
     let following = or(follower.wait_for_lead(), or(relaying, board.probe_relays()));
     let elected = smol::block_on(board.executor.run(following));

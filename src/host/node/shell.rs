@@ -91,7 +91,7 @@ pub struct ShellConfig {
     pub data: Option<PathBuf>,
     pub journal: Journal,
     /// The constant fields of `status`: version, identity, and the result of recovery.
-    pub about: HostStatus,
+    pub host_status: HostStatus,
     pub certificates: CertificateWatch,
     pub(crate) dev_use: DevModeUsage,
     pub supervisor: ServiceManager,

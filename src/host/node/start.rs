@@ -399,7 +399,7 @@ impl EarlyServices {
             is_clock_synchronised: readings.wall_ms.is_some(),
             journal: self.journal,
             data: is_served.then_some(data),
-            about: about(recovered, &board),
+            host_status: host_status(recovered, &board),
             certificates: CertificateWatch::start(application.certificate_files()),
             dev_use: self.dev_use,
             supervisor: self.supervisor,
@@ -651,7 +651,7 @@ fn cannot_start(error: &BaseError) -> String {
     }
 }
 
-pub fn about(recovered: &RecoveredState, board: &fogfun_module::BoardProfile) -> HostStatus {
+pub fn host_status(recovered: &RecoveredState, board: &fogfun_module::BoardProfile) -> HostStatus {
     HostStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id().into(),

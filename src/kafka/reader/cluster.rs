@@ -57,7 +57,7 @@ pub fn read<'n>(
     let login = is_sasl.then(|| login(user, password_file.map(|file| file.0), properties, errors));
     if let Some(None) = login {
         let help = "add `user` and `passwordFile`".to_owned();
-        errors.add_unless_any(
+        errors.add_if_first(
             protocol_node.map_or(fields.place(), |node| node.place),
             "the login needs both a user and a password",
             help,

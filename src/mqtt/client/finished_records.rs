@@ -68,7 +68,7 @@ impl FinishedRecords {
             let (id, hash) = bytes.split_first_chunk()?;
             let hash = u32::from_be_bytes(hash.try_into().ok()?);
             let message_id = value.message_id(position);
-            Some(FinishedRecord { place: self.place_of(u16::from_be_bytes(*id)), hash, message_id })
+            Some(FinishedRecord { place: self.widen_packet_id(u16::from_be_bytes(*id)), hash, message_id })
         });
         let place = self.place;
         let records: Vec<FinishedRecord> =
@@ -102,7 +102,7 @@ impl FinishedRecords {
             self.give_up();
             return;
         }
-        self.place = self.place_of(id);
+        self.place = self.widen_packet_id(id);
         let place = self.place;
         self.records.retain(|record| record.place != place && is_near(record.place, place));
     }
@@ -207,12 +207,12 @@ impl FinishedRecords {
         id: u16,
         ContentFingerprint { hash, message_id }: ContentFingerprint,
     ) -> FinishedRecord {
-        FinishedRecord { place: self.place_of(id), hash: upper_half(hash), message_id }
+        FinishedRecord { place: self.widen_packet_id(id), hash: upper_half(hash), message_id }
     }
 
     /// Extends a packet id to 32 bits: returns the latest value that ends in `id` and is not ahead of the
     /// newest.
-    fn place_of(&self, id: u16) -> u32 {
+    fn widen_packet_id(&self, id: u16) -> u32 {
         self.place.wrapping_sub(u32::from(low(self.place).wrapping_sub(id)))
     }
 }

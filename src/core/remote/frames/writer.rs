@@ -50,7 +50,7 @@ impl<'a> FrameWriter<'a> {
             self.message(invocation);
         }
         self.out.push(TUPLE);
-        self.shared(BINBYTES, batch.bytes(1_000));
+        self.memoized(BINBYTES, batch.bytes(1_000));
         self.out.push(TUPLE);
     }
 
@@ -92,7 +92,7 @@ impl<'a> FrameWriter<'a> {
 
     fn state(&mut self, encoded: &'a [u8]) {
         let mut state = FieldReader::new(encoded);
-        self.shared(BINUNICODE, state.bytes(1));
+        self.memoized(BINUNICODE, state.bytes(1));
         match state.take(2) {
             Some(value) => self.value(value),
             None => self.out.push(NONE),
@@ -112,8 +112,8 @@ impl<'a> FrameWriter<'a> {
 
     fn address(&mut self, encoded: &'a [u8]) {
         let mut address = FieldReader::new(encoded);
-        self.shared(BINUNICODE, address.bytes(1));
-        self.shared(BINUNICODE, address.bytes(2));
+        self.memoized(BINUNICODE, address.bytes(1));
+        self.memoized(BINUNICODE, address.bytes(2));
         self.sized(BINUNICODE, address.bytes(3));
         self.out.push(TUPLE3);
     }
@@ -121,7 +121,7 @@ impl<'a> FrameWriter<'a> {
     fn value(&mut self, encoded: &'a [u8]) {
         let mut value = FieldReader::new(encoded);
         self.out.push(MARK);
-        self.shared(BINUNICODE, value.bytes(1));
+        self.memoized(BINUNICODE, value.bytes(1));
         self.out.push(if value.take(2).is_some() { NEWTRUE } else { NEWFALSE });
         self.sized(BINBYTES, value.bytes(3));
         if value.next.is_some() {
@@ -132,7 +132,7 @@ impl<'a> FrameWriter<'a> {
 
     /// Writes a string or bytes that other calls in the frame are likely to repeat. A repeat is written as a
     /// reference to the pickle's memo.
-    fn shared(&mut self, opcode: u8, content: &'a [u8]) {
+    fn memoized(&mut self, opcode: u8, content: &'a [u8]) {
         let known = self.memo.iter().position(|known| *known == (opcode, content));
         // An index into the pickle's memo has one byte, so an object that does not fit into the memo is
         // written in full.

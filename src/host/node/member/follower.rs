@@ -51,7 +51,7 @@ pub(super) struct FollowerLoop {
     /// The history of the function calls that this board made while it was active.
     journal: Journal,
     compute: Option<ComputeHandle>,
-    about: HostStatus,
+    host_status: HostStatus,
     certificates: CertificateWatch,
     application: Arc<Application>,
     programs: Rc<ProgramRunner>,
@@ -64,7 +64,7 @@ impl FollowerLoop {
         board: &BoardContext,
         services: &EarlyServices,
         snapshots: SnapshotSource,
-        about: HostStatus,
+        host_status: HostStatus,
     ) -> Self {
         let journal = services.journal.clone();
         journal.keep();
@@ -75,7 +75,7 @@ impl FollowerLoop {
             commands: Arc::clone(&board.commands),
             snapshots,
             compute: services.compute.clone(),
-            about,
+            host_status,
             certificates: CertificateWatch::start(board.application.certificate_files()),
             application: Arc::clone(&board.application),
             programs: Rc::clone(&board.programs),
@@ -176,7 +176,7 @@ impl FollowerLoop {
             return self.commands.push(MemberCommand::Boards { request, answer: admin::replier(answer) });
         }
 
-        let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
+        let mut node = common_status(&self.host_status, &self.snapshots, self.compute.as_ref());
         node.certificates = self.certificates.status();
         node.programs = self.programs.status();
         node.replicas = self.programs.replica_status();

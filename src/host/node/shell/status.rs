@@ -157,7 +157,7 @@ impl Shell {
             journal: self.config.journal.status(),
             events: self.alarms.counts().iter().map(|(&kind, &count)| (kind.to_string(), count)).collect(),
             certificates: self.config.certificates.status(),
-            ..common_status(&self.config.about, &self.config.snapshots, self.config.compute.as_ref())
+            ..common_status(&self.config.host_status, &self.config.snapshots, self.config.compute.as_ref())
         };
         if let Some(usage) = &self.usage {
             usage.add_status(&mut status);
@@ -169,7 +169,7 @@ impl Shell {
 
 /// The part of the status that an active board and a standby have in common.
 pub(crate) fn common_status(
-    about: &HostStatus,
+    host_status: &HostStatus,
     source: &SnapshotSource,
     compute: Option<&ComputeHandle>,
 ) -> HostStatus {
@@ -182,7 +182,7 @@ pub(crate) fn common_status(
         .map(|status| summary(status, &source.store));
     let degraded = store.as_ref().and_then(|store| store.degraded.clone());
     let compute = compute.map(ComputeHandle::status);
-    HostStatus { store, degraded, compute, snapshots: source.kept.status(), ..about.clone() }
+    HostStatus { store, degraded, compute, snapshots: source.kept.status(), ..host_status.clone() }
 }
 
 fn summary(status: &StoreStatus, store: &StoreHandle) -> StoreSummary {

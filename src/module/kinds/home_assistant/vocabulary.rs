@@ -46,7 +46,7 @@ pub(super) fn check(entity: &DiscoveryEntity, warn: &mut WarnFn<'_>) {
 
     check_combinations(entity, warn);
     for (components, key, abbreviation, example) in [
-        (COMMANDED, "command_topic", "cmd_t", "home/heating/set"),
+        (COMPONENTS_WITH_COMMANDS, "command_topic", "cmd_t", "home/heating/set"),
         ("select", "options", "ops", "[eco, comfort]"),
         ("event", "event_types", "evt_typ", "[press, hold]"),
         ("humidifier", "target_humidity_command_topic", "hum_cmd_t", "home/humidity/set"),
@@ -159,7 +159,7 @@ const COMPONENTS: &str = "\
     select sensor switch tag text time update vacuum valve water_heater";
 
 /// The components that require a `command_topic`.
-const COMMANDED: &str = "\
+const COMPONENTS_WITH_COMMANDS: &str = "\
     alarm_control_panel button date datetime fan humidifier light lock notify number scene siren select \
     switch text time";
 
