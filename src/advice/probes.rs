@@ -31,7 +31,7 @@ pub enum StatusOutcome {
 }
 
 /// How long a node may not answer, in addition to the time allowed for invocations. A takeover on a slow SD
-/// card takes seconds (chosen).
+/// card takes seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";

@@ -284,7 +284,7 @@ impl ObstacleCounts {
     }
 }
 
-/// Interval between successful probes. Each costs the broker a connection and two lines of its log (chosen).
+/// Interval between successful probes. Each costs the broker a connection and two lines of its log.
 const PROBE_EVERY: Duration = Duration::from_secs(20);
 /// A broker or endpoint counts as unreachable once probes have failed for this long, which outlasts its
 /// restart. A failed probe is also repeated after this time.

@@ -85,8 +85,7 @@ const GAP_MAX: Duration = Duration::from_secs(2);
 /// wins, since it has served meanwhile.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// To win against a board that was recovered alone, the other boards must have had a leader for this long
-/// after the recovery. A stalled board may believe in a lost leader for some seconds, but not for this long
-/// (chosen).
+/// after the recovery. A stalled board may believe in a lost leader for some seconds, but not for this long.
 const SERVICE_MIN: Duration = Duration::from_secs(5);
 /// 35 years, added to the monotonic clock so that times from before this board booted are not negative.
 const EPOCH_MS: u64 = 1 << 40;

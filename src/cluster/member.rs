@@ -625,9 +625,9 @@ pub const SUSPECT_LIFETIME: Duration = Duration::from_secs(30);
 /// in which a broker may have crashed and restarted unnoticed.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a board may be without a leader before it counts as leaderless. Even an election on slow disks
-/// takes less (chosen).
+/// takes less.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
-/// The time after a start within which all running boards connect: they dial at least once a second (chosen).
+/// The time after a start within which all running boards connect: they dial at least once a second.
 const START_TIME: Duration = Duration::from_secs(5);
 /// How long an exiting leader waits for another board to take over.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);

@@ -265,7 +265,7 @@ impl Members {
 }
 
 /// Maximum number of voters. Each costs the leader one more copy of every entry, and more than seven gain
-/// nothing (chosen).
+/// nothing.
 pub const MEMBERS_MAX: usize = 7;
 
 #[cfg(test)]

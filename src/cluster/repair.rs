@@ -172,7 +172,7 @@ impl RepairView<'_> {
     }
 }
 
-/// The growing pauses between consecutive repairs of a board, up to 68 minutes (chosen). So a failing disk
+/// The growing pauses between consecutive repairs of a board, up to 68 minutes. So a failing disk
 /// does not keep the other boards busy with copies.
 const PAUSES: Backoff = Backoff::millis(1_000, 4_096_000);
 /// A board that needs another repair within this time has a bad disk.

@@ -709,13 +709,12 @@ impl ReplicatedStore {
 }
 
 /// The interval between checkpoints, at which the boards compare their databases: short enough to find a
-/// divergence before it spreads far. Each needs a log compaction, so more of them would wear SD cards
-/// (chosen).
+/// divergence before it spreads far. Each needs a log compaction, so more of them would wear SD cards.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(600);
 /// A leader hands over if one write takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a newly elected leader tries to pass the leadership to a healthier board before it serves itself:
-/// enough for a restarted board to catch up (chosen).
+/// enough for a restarted board to catch up.
 const PASS_ON_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between two handovers because of a hanging disk, so that a disk that often stalls does not
 /// cause many.

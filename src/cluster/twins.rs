@@ -257,7 +257,7 @@ const VERDICTS_MAX: usize = 16;
 /// several for each board).
 const MET_MAX: usize = 64;
 /// If this many connections fail to show which of two duplicate processes started later, the one with the
-/// lower random id is shut out (chosen).
+/// lower random id is shut out.
 const TIES_MAX: u32 = 5;
 
 #[cfg(test)]

@@ -587,7 +587,7 @@ fn later(one: (Instant, CutWait), other: (Instant, CutWait)) -> (Instant, CutWai
 /// time already waited.
 const STAMP_EVERY: Duration = Duration::from_secs(600);
 /// On storage that does not wear, the longest time that a change of a connector's session waits to share a
-/// write with other log entries before it is written alone (chosen).
+/// write with other log entries before it is written alone.
 const ENTRY_WAIT_WITHOUT_WEAR: Duration = Duration::from_millis(500);
 /// The waits before a failed write or log compaction is retried.
 const RETRY: Backoff = Backoff::millis(100, 5_000);

@@ -363,12 +363,12 @@ const TLS_ALERT: &[u8] = &[0x15, 0x03];
 const RECONNECT: Backoff = Backoff::millis(100, 10_000);
 /// How long a broker may take to begin an answer. Java's clients wait as long.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long a broker may take for a step of the handshake, or pause within an answer (chosen).
+/// How long a broker may take for a step of the handshake, or pause within an answer.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The cap on the throttle time that a broker can request (chosen: a full request at a quota of 150 bytes a
 /// second).
 const THROTTLE_TIME_MAX: Duration = Duration::from_secs(3_600);
-/// The slowest uplink over which a request still arrives in time: 32 kbit/s (chosen).
+/// The slowest uplink over which a request still arrives in time: 32 kbit/s.
 const UPLOAD_BYTES_PER_MS: u64 = 4;
 
 #[cfg(test)]

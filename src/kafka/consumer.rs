@@ -742,5 +742,5 @@ impl Connector for Consumer {
 
 /// How long a transaction may hold up a partition without an alarm: the default timeout of Java's producer.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
-/// The bytes of messages that are passed to the worker between two checks of its memory (chosen).
+/// The bytes of messages that are passed to the worker between two checks of its memory.
 const SLICE_BYTES_MAX: usize = 64 * 1024;

@@ -57,7 +57,7 @@ impl ThrottledPeriod {
 }
 
 /// The connector counts as throttled for this long after each throttle, to bridge the few requests before the
-/// next one (chosen).
+/// next one.
 const LINGER: Duration = Duration::from_secs(10);
 const TIGHT: Duration = Duration::from_secs(5);
 /// After fetches are refused for this long, the next batch is assumed to be too large for the quota. Earlier

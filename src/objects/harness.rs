@@ -41,7 +41,7 @@ use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
 
-/// If one step of a test causes more messages than this, the harness reports a loop (chosen).
+/// If one step of a test causes more messages than this, the harness reports a loop.
 const MESSAGES_MAX: usize = 1_000_000;
 
 /// An application with its state in memory, and a clock that only the test moves.

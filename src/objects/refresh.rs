@@ -224,5 +224,5 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_secs(6);
 /// The pause between two reads of the stored settings while the worker refuses them, as it does until the
-/// last board of a cluster is upgraded (chosen).
+/// last board of a cluster is upgraded.
 const SETTINGS_PAUSE: Duration = Duration::from_secs(30);

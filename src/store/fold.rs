@@ -351,7 +351,7 @@ const GROUP_BYTES_KEPT: Limit<usize> = Limit {
     tiny: UNFOLDED_BYTES_KEPT.tiny / KEY_GROUPS as usize,
 };
 /// A key group's superseded records are dropped again once its pending changes have doubled. A large group
-/// waits only until it has grown by this many bytes or by an eighth, whichever is more (chosen).
+/// waits only until it has grown by this many bytes or by an eighth, whichever is more.
 const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
 /// Up to this many pending deletes are simply kept. With more, the store looks their keys up in the database,
 /// and drops the deletes of keys that it does not have.

@@ -212,7 +212,7 @@ fn may_be_idle(address: &Address, instances: &Instances) -> bool {
 /// While too many ids have waiting messages, one due timer may fire per this many consumed messages. Timers
 /// then get half of the functions' time, and the waiting ids from a burst of timers decrease.
 const CONSUMED_PER_TIMER: u32 = 2;
-/// Caps the count of consumed messages, so that at most eight timers are admitted at once (chosen).
+/// Caps the count of consumed messages, so that at most eight timers are admitted at once.
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
 /// After this many evictions in a row that free too little, the worker exceeds its memory limit even if
 /// changes are still uncommitted or unfolded, because writes may never cease (chosen: two folds cover every

@@ -295,8 +295,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
 /// The delay before retrying a failed read of delayed messages.
 const UNREAD_RETRY: Duration = Duration::from_secs(1);
-/// A process that is not frozen handles a timeout at most this late (chosen).
+/// A process that is not frozen handles a timeout at most this late.
 const WAKE_DELAY_MAX: Duration = Duration::from_millis(100);
 /// If the process was frozen for longer than this, the connectors are told that the records in their sockets
-/// may be stale. A shorter delay is ignored, so that a busy board does not skip commands as stale (chosen).
+/// may be stale. A shorter delay is ignored, so that a busy board does not skip commands as stale.
 const LIVE_DELAY_MAX: Duration = Duration::from_secs(5);

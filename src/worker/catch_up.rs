@@ -432,7 +432,7 @@ const COORDINATOR: WorkerIndex = WorkerIndex(0);
 /// How often an open catch-up round is checked without an input, because a peer counts as absent after a
 /// timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a worker searches for failing instances while a catch-up holds its timers back (chosen).
+/// How often a worker searches for failing instances while a catch-up holds its timers back.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 /// A worker that knows this many failing addresses looks for no more. Chosen: about 20 KB.
 const FAILING_MAX: usize = 256;

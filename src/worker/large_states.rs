@@ -148,5 +148,5 @@ pub(crate) fn is_near_limit(bytes: usize, bytes_max: usize) -> bool {
 /// The most states that a worker lists, and the most fields that it logs in an hour. Chosen: more than
 /// `doctor` can usefully show.
 const LISTED_MAX: usize = 16;
-/// The log names a field at most this often, however many ids it has (chosen).
+/// The log names a field at most this often, however many ids it has.
 const LOG_PAUSE: Duration = Duration::from_secs(3600);

@@ -107,5 +107,5 @@ impl Lifecycle {
     }
 }
 
-/// A shorter pause of the process does not count as a freeze (chosen).
+/// A shorter pause of the process does not count as a freeze.
 const FREEZE_MIN: Duration = Duration::from_secs(1);

@@ -544,5 +544,5 @@ impl StateDiscovery {
 /// answers at once, and an address that stops waiting only wastes one call.
 const HELD_MAX: Duration = Duration::from_millis(200);
 /// An address whose last call took this long counts as slow. Slow addresses together may use only three
-/// quarters of their function's concurrent calls (chosen).
+/// quarters of their function's concurrent calls.
 const SLOW_AFTER: Duration = Duration::from_secs(1);

@@ -32,7 +32,7 @@ use super::watch::Baseline;
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
 
-/// After a build that takes longer (chosen), the boards are queried again, because their roles may have
+/// After a build that takes longer, the boards are queried again, because their roles may have
 /// changed.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 

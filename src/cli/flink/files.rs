@@ -305,7 +305,7 @@ fn measure_offset(
     Ok(offset_ms)
 }
 
-/// How many times the node's clock is read to measure its offset (chosen).
+/// How many times the node's clock is read to measure its offset.
 const CLOCK_READINGS: usize = 5;
 
 /// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.

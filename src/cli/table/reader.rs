@@ -280,7 +280,7 @@ pub(super) fn at(line: usize, column: &str, error: &str) -> String {
     format!("line {line}, column `{column}`: {error}")
 }
 
-/// The rows that may come before the header (chosen).
+/// The rows that may come before the header.
 const TITLE_ROWS_MAX: usize = 20;
 
 #[cfg(test)]

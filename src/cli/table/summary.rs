@@ -152,7 +152,7 @@ fn shown(text: Option<&str>) -> String {
     }
 }
 
-/// The most ids or values that a message lists (chosen).
+/// The most ids or values that a message lists.
 pub(super) const NAMED_MAX: usize = 5;
 /// The longest value that is shown whole. Chosen: an old and a new one fit into a line of a wide terminal.
 const SHOWN_CHARS_MAX: usize = 60;

@@ -46,5 +46,5 @@ impl LaggingVoters {
 }
 
 /// The number of gossip rounds without progress after which a board counts as stuck: about 10 s. A board
-/// whose disk hangs reports that itself after 5 s, with more specific advice (chosen).
+/// whose disk hangs reports that itself after 5 s, with more specific advice.
 const ROUNDS_MAX: u32 = 10;

@@ -25,7 +25,7 @@ pub struct MissingMemberWatch {
 
 impl MissingMemberWatch {
     /// How long `cluster recover` watches for missing members: longer than a restart of a node, and than the
-    /// stalls of an overloaded board (chosen).
+    /// stalls of an overloaded board.
     pub const TIME: Duration = Duration::from_secs(30);
 
     pub fn begin(now: Instant, member: &Member) -> Self {

@@ -45,5 +45,5 @@ impl TakeoverStreak {
 /// drops large packets, the leader changes about every 2 s (measured).
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 /// More leaders than this in quick succession indicate a fault. A quick rolling restart causes at most this
-/// many (chosen).
+/// many.
 const IN_A_ROW_MAX: u64 = 5;

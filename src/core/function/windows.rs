@@ -48,7 +48,7 @@ use crate::value::{TypedValue, json};
 /// The type name of the timers and closed windows that an id sends to itself.
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 
-/// The upper limit (chosen) of a window's size, slide step and allowed lateness.
+/// The upper limit of a window's size, slide step and allowed lateness.
 const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 
 /// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or

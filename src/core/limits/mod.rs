@@ -49,11 +49,11 @@ const _: () = assert!(ID_BYTES_MAX <= 255 && FUNCTION_TYPE_BYTES_MAX <= 255 && S
 const _: () = assert!(WORKERS_MAX <= KEY_GROUPS as usize);
 
 /// Bytes of the LMDB base whose checksums the store verifies after each step of a log compaction (fold). 64
-/// pages take about 50 ms on a slow SD card (chosen), and cover a base of 100 MB in 400 steps. A larger value
+/// pages take about 50 ms on a slow SD card, and cover a base of 100 MB in 400 steps. A larger value
 /// finds damage sooner but delays commits.
 pub const AUDIT_BYTES: usize = 256 * 1024;
 /// Bytes of keys and values after which a log compaction (fold) commits its LMDB transaction. LMDB copies
-/// them to the heap, rounded up to pages. A smaller bound costs more syncs, two per transaction (chosen).
+/// them to the heap, rounded up to pages. A smaller bound costs more syncs, two per transaction.
 pub const FOLD_TRANSACTION_BYTES: usize = 1024 * 1024;
 
 /// Longest topic name or filter, in bytes of UTF-8: MQTT counts them with 16 bits.

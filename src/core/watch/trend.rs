@@ -130,15 +130,15 @@ impl QueueTrend {
 }
 
 const LATE_AFTER: Duration = Duration::from_secs(60);
-/// How long the items of one burst may take to arrive (chosen).
+/// How long the items of one burst may take to arrive.
 const BURST_TIME: Duration = Duration::from_secs(30);
 /// From this interval of a rate limit on, only a growing queue is behind. With a shorter one, an item leaves
 /// between any two lengths that are compared.
 const LONG_PAUSE: std::time::Duration = std::time::Duration::from_secs(20);
-/// This many items may wait for a slow rate limit without being behind, however they have arrived (chosen).
+/// This many items may wait for a slow rate limit without being behind, however they have arrived.
 const PACED_ITEMS_MAX: u64 = 2;
 /// A queue's length history has one entry per period of this length, with the shortest and the last length in
-/// it (chosen).
+/// it.
 const PERIOD: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -343,13 +343,13 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// After a damage check, a key group is read without a new check for this multiple of the time that the check
-/// took. So repeated checks of all groups take at most 0.2 % of a core (chosen). A larger multiple leaves
+/// took. So repeated checks of all groups take at most 0.2 % of a core. A larger multiple leaves
 /// damage unnoticed for longer.
 const TRUST_PER_CHECK: u32 = 500 * KEY_GROUPS as u32;
 const TRUST_MIN: Duration = Duration::from_secs(1);
 /// The longest time for which a key group is read without a new damage check, even if slow storage prolonged
-/// the last one (chosen).
+/// the last one.
 const TRUST_MAX: Duration = Duration::from_secs(600);
 /// How many peeks (reads that walk a key group's pages without LMDB) are allowed before the whole group is
-/// checked instead. A start needs about 20, and each costs about as much as ten normal reads (chosen).
+/// checked instead. A start needs about 20, and each costs about as much as ten normal reads.
 const PEEKS_MAX: u32 = 64;

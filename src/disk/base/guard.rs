@@ -122,7 +122,7 @@ type Handler = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_voi
 /// Whether LMDB has assertions, which abort on some damaged pages. Its crate compiles them in debug builds
 /// only.
 const LMDB_ASSERTS: bool = cfg!(debug_assertions);
-/// The number of slots in `USERS`: enough for a few nested guards on each thread of a node (chosen).
+/// The number of slots in `USERS`: enough for a few nested guards on each thread of a node.
 const USERS_MAX: usize = if LMDB_ASSERTS { 64 } else { 0 };
 
 static GUARDS: AtomicUsize = AtomicUsize::new(0);

@@ -84,7 +84,7 @@ fn run(shared: &SharedDatabase) {
     }
 }
 
-/// The background check reads the whole database from storage once in this time (chosen).
+/// The background check reads the whole database from storage once in this time.
 const SCRUB_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 /// The background check sleeps for as long as it has worked, but only once that adds up to this time. A
 /// shorter sleep is not worth a wake-up.

@@ -104,7 +104,7 @@ async fn is_taken_back(
     Ok(client.wait_for_takeover(left.max(HOLD_MIN)).await)
 }
 
-/// The minimum time to stay connected under one of the cluster's client ids (chosen). An active board that
+/// The minimum time to stay connected under one of the cluster's client ids. An active board that
 /// was disconnected by that reconnects within 300 ms, and its handshake takes as long again on a small board.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 /// The pause after a failed attempt to reach a broker.

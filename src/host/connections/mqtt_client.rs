@@ -33,7 +33,7 @@ const PACKET_BYTES_MAX: u32 = 64 * 1024;
 const READ_BYTES: usize = 4 * 1024;
 /// The keep alive that the client uses if neither CONNECT nor CONNACK asks for one.
 const KEEP_ALIVE: Duration = Duration::from_secs(60);
-/// How long a broker may take to answer while an operator or another board waits (chosen).
+/// How long a broker may take to answer while an operator or another board waits.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// The lowest reason code that means failure.
 pub const REFUSED: u8 = 0x80;

@@ -127,13 +127,12 @@ async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Durat
     or(written, late).await
 }
 
-/// How long forwarded connections stay open while this board knows no leader: the time of several elections
-/// (chosen).
+/// How long forwarded connections stay open while this board knows no leader: the time of several elections.
 pub(crate) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The size of the kernel's send buffer for each socket of the listener and of a relay. It counts towards a
 /// container's memory limit.
 pub(crate) const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// The most bytes in one read. A thousand clients that stall in both directions hold 8 MiB.
 pub(crate) const CHUNK_BYTES: usize = 4 * 1024;
-/// After one direction of a forwarded connection has ended, the other stays open for this long (chosen).
+/// After one direction of a forwarded connection has ended, the other stays open for this long.
 const LINGER: Duration = Duration::from_secs(5);

@@ -43,7 +43,7 @@ const TAKEN_BACK_WITHIN: Limit<Duration> =
 /// The waits between attempts (chosen to suit a restarting broker and a removed one).
 const RETRY: Limit<Backoff> =
     Limit { real: Backoff::millis(1_000, 600_000), tiny: Backoff::millis(1, 600_000) };
-/// The node stops trying to delete a former session after failing for this long (chosen).
+/// The node stops trying to delete a former session after failing for this long.
 const TIME_MAX: Limit<Duration> =
     Limit { real: Duration::from_secs(24 * 3_600), tiny: Duration::from_secs(1) };
 

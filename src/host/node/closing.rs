@@ -26,7 +26,7 @@ fn wait(is_closed: impl Fn() -> bool, usual: Duration, extra: Duration) -> Resul
 }
 
 /// How long a stop waits for the store to close before it reports a slow disk. Closing takes two fsyncs, for
-/// which a healthy disk needs less (chosen).
+/// which a healthy disk needs less.
 const USUAL_TIME_MAX: Duration = Duration::from_secs(3);
 /// How much longer a stop waits for a slow disk: less than the extension that the service manager grants.
 const EXTRA_TIME_MAX: Duration = Duration::from_secs(30);

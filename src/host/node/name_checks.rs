@@ -73,5 +73,5 @@ async fn repeat(
 }
 
 /// The delay before a rename whose check has not passed is checked again, because the program's error may be
-/// temporary (chosen).
+/// temporary.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

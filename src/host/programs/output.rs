@@ -28,7 +28,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// [`READ_BYTES`] in this time (6 MB/s) has to wait.
 const READ_PAUSE: Duration = Duration::from_millis(10);
 /// How long a process may keep answering calls after some output, for that output to still count as the cause
-/// of its exit (chosen).
+/// of its exit.
 const DYING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How Python ends after an uncaught exception.
 const STATUS_OF_EXCEPTION: i32 = 1;

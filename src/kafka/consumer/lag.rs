@@ -39,5 +39,5 @@ impl LagMonitor {
     }
 }
 
-/// How often the partitions' ends are queried while the ingress does not fetch (chosen).
+/// How often the partitions' ends are queried while the ingress does not fetch.
 pub(super) const MEASURE_EVERY: Duration = Duration::from_secs(5);

@@ -77,14 +77,14 @@ impl TopicScheduler {
 /// The number of waiting messages at which the ingress is held back. This many small messages use 4.5 MiB,
 /// and as much again in the store. A lower limit would make the batches of remote calls smaller.
 const WAITING_MAX: u64 = 8_000;
-/// If the ingress has been paused for `HOLD_MAX`, at least this many more messages may wait for the functions
-/// (chosen).
+/// If the ingress has been paused for `HOLD_MAX`, at least this many more messages may wait for the
+/// functions.
 const EXTRA_STEP: u64 = 1_000;
 /// How much the allowance `extra` shrinks when a pause of the ingress ends before its timeout: about a tenth
-/// of the small records that are passed to the worker at a time (chosen).
+/// of the small records that are passed to the worker at a time.
 const EXTRA_DECAY: u64 = 8;
 /// The longest pause of the ingress. If the functions have not made room by then, they count as stuck, and
-/// more messages may wait (chosen).
+/// more messages may wait.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

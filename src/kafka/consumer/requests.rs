@@ -180,6 +180,6 @@ const FETCH_WAIT_MS: i32 = 500;
 const PARTIAL_FETCH_WAIT_MS: i32 = 100;
 /// How often offsets are committed to the consumer group.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// How often unchanged offsets are committed to the consumer group again (chosen).
+/// How often unchanged offsets are committed to the consumer group again.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 const LAST_REPORT_EVERY: Duration = Duration::from_millis(100);

@@ -374,7 +374,7 @@ const NOT_WRITTEN: [i16; 5] = [
     code::INVALID_TIMESTAMP,
 ];
 /// After this many "corrupt" errors for one batch, the egress assumes that the cause is a record without a
-/// key in a compacted topic, and not damage in transit (chosen).
+/// key in a compacted topic, and not damage in transit.
 const CORRUPT_REPEATS_MAX: u8 = 3;
 /// How long a partition's end offset, or the finding that a batch is not there, stays valid. An older offset
 /// would lengthen the search for a sent batch. The broker detects duplicates far longer: for a day, or, for

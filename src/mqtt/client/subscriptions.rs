@@ -516,5 +516,5 @@ const RETAINED_PROBE: Duration = Duration::from_millis(100);
 /// For this long after SUBSCRIBE, a record with RETAIN always counts as a response to it (chosen: some
 /// brokers look up retained records in the background).
 const RETAINED_MIN: Duration = Duration::from_secs(10);
-/// Under continuous traffic, all retained records are assumed to have arrived after this time (chosen).
+/// Under continuous traffic, all retained records are assumed to have arrived after this time.
 const RETAINED_MAX: Duration = Duration::from_secs(60);

@@ -316,6 +316,6 @@ const LAZY_EMIT: Duration = Duration::from_millis(500);
 /// QoS 1 record.
 const LAZY_SYNC: Duration = Duration::from_secs(1);
 /// How long the completion of an outgoing QoS 2 handshake may stay unsynced, in the hope of sharing another
-/// write's sync (chosen). A crash in that time repeats the PUBREL, or the record if the broker loses the
+/// write's sync. A crash in that time repeats the PUBREL, or the record if the broker loses the
 /// session too.
 const RIDE_SYNC: Duration = Duration::from_secs(10);

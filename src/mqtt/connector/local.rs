@@ -360,7 +360,7 @@ fn count(letters: &mut Vec<(u64, u32)>, origin: u64) -> u32 {
     letters[letters.len() - 1].1
 }
 
-/// How long subscribers may take to follow the node from a broker to the listener (chosen).
+/// How long subscribers may take to follow the node from a broker to the listener.
 const HELD_MAX: Duration = Duration::from_secs(300);
 /// Stands in for the broker session's generation in the hashes of Home Assistant announcements. No broker
 /// session has the number 0, so each topic is announced again after a move between a broker and the listener.

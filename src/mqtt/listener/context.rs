@@ -246,8 +246,7 @@ impl SocketOutputs {
 pub(super) const SOON: Duration = Duration::from_secs(1);
 /// The longest commit delay for a write whose loss in a crash no client would notice.
 pub(super) const LAZILY: Duration = Duration::from_secs(10);
-/// How long to wait before checking again for room in memory and the log, and before retrying a failed read
-/// (chosen).
+/// How long to wait before checking again for room in memory and the log, and before retrying a failed read.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
 const UNREAD_RETRY: Duration = Duration::from_secs(1);
 const QUOTED_CHARS_MAX: usize = 80;

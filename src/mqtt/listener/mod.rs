@@ -411,5 +411,5 @@ impl ListenerPhase {
     }
 }
 
-/// How long a stop waits for subscribers to receive their queued records (chosen).
+/// How long a stop waits for subscribers to receive their queued records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -169,9 +169,9 @@ fn hash_of(value: &impl Hash) -> u64 {
 /// The most addresses, and the most timers, that a worker marks as exempt from a catch-up. Chosen: about 200
 /// KB together.
 const LIVE_MAX: usize = 4_096;
-/// The most overdue timers that one search for live timers visits. The search blocks the worker (chosen).
+/// The most overdue timers that one search for live timers visits. The search blocks the worker.
 const VISITS_MAX: u32 = 10_000;
 /// The pause after a search for live timers, per timer visited, so that searches take only a small share of
-/// the worker's time (chosen).
+/// the worker's time.
 const PAUSE_PER_VISIT: Duration = Duration::from_micros(50);
 const PAUSE_MIN: Duration = Duration::from_millis(10);

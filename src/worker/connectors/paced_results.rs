@@ -183,5 +183,5 @@ const LEAD_MIN: Duration = Duration::from_millis(250);
 /// A refill also takes the further results whose turns come within this time, so that they share a commit.
 /// Chosen: half of the shortest `giveUpAfter`.
 const LEAD_MAX: Duration = Duration::from_millis(500);
-/// A result has ample time if it could wait this many times as long as the outbox takes (chosen).
+/// A result has ample time if it could wait this many times as long as the outbox takes.
 const AMPLE_WAITS: u32 = 4;

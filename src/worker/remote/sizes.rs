@@ -152,7 +152,7 @@ fn written_bytes(change: &Change) -> usize {
 }
 
 /// The extra room that calls reserve after a long reply shrinks by `1 / FADING_REPLIES` with each further
-/// reply, so that one long reply does not tie up memory forever (chosen).
+/// reply, so that one long reply does not tie up memory forever.
 const FADING_REPLIES: usize = 16;
 /// A call may reserve for its reply the spare memory divided by this number (chosen: the first 15 calls get
 /// more than the usual room).

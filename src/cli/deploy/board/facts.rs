@@ -180,7 +180,7 @@ pub(crate) enum ClusterRole {
     Active,
 }
 
-/// A function program that was started this many times and accepts no calls counts as broken (chosen).
+/// A function program that was started this many times and accepts no calls counts as broken.
 const STARTS_MAX: u64 = 4;
 
 impl BoardFacts {

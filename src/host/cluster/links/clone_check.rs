@@ -216,8 +216,8 @@ impl PeerLinks {
     }
 }
 
-/// How long the startup check waits for a twin (a board with the same identity) that stalls in its own check
-/// (chosen). If that twin resumes later, a later handshake bars one of the two from the cluster.
+/// How long the startup check waits for a twin (a board with the same identity) that stalls in its own check.
+/// If that twin resumes later, a later handshake bars one of the two from the cluster.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long `status` lists a refused twin (a duplicate of another board) after its last connection attempt. A
 /// running twin tries twice in this time.

@@ -132,7 +132,7 @@ const LISTEN_TIME: Duration = Duration::from_secs(3);
 /// twice in this time.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How long to wait for another board to write enough of its log into its LMDB base, so that the base can be
-/// copied (chosen).
+/// copied.
 const FOLD_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Why a board gets no copy of another board's LMDB base.

@@ -95,7 +95,7 @@ fn versions_of(paths: &[PathBuf]) -> Vec<Option<FileVersion>> {
     paths.iter().map(|path| version_of(path).ok()).collect()
 }
 
-/// How often the files are checked for changes (chosen). A change applies after one to two intervals.
+/// How often the files are checked for changes. A change applies after one to two intervals.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLLS_PER_REMINDER: u32 = 300;
 

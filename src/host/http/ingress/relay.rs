@@ -302,7 +302,7 @@ impl RelayedPort {
 
 /// How long a request may wait at a follower. Chosen: time to repeat a SYN, and less than clients wait.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// The delay before the next attempt to open a port, after an attempt has failed (chosen).
+/// The delay before the next attempt to open a port, after an attempt has failed.
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ use crate::sensors;
 const CLIENTS_MAX: usize = 16;
 /// How long `/metrics` waits for the node's status. Scrapers wait 10 s.
 const METRICS_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long `/readyz` waits for the node's status (chosen).
+/// How long `/readyz` waits for the node's status.
 const READINESS_TIME_MAX: Duration = Duration::from_secs(4);
 /// How long `/healthz` waits for the node's status. By default a kubelet waits 1 s.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::{ErrorResponse, TYPE_HELP, percent_decoded};
 
 /// The most fields of a request. A weather station with all its sensors sends some hundred. Each field takes
-/// about 150 bytes during the conversion (chosen).
+/// about 150 bytes during the conversion.
 const FIELDS_MAX: usize = 1_024;
 
 /// Returns the fields of `query` and `body` as JSON text.

@@ -145,6 +145,6 @@ const PROBES_WITH_ROOM: u32 = 4;
 /// If more records than this are in flight during a probe, the broker's window may be full, so it may have
 /// more queued (chosen: below the usual window of 10 or 20).
 const STEADY_RECORDS_MAX: usize = 9;
-/// The longest time for which incoming records are marked as queued (chosen). Without it, live traffic that
+/// The longest time for which incoming records are marked as queued. Without it, live traffic that
 /// always fills the broker's window would count as queued for ever.
 const QUEUED_MAX: Duration = Duration::from_secs(60);

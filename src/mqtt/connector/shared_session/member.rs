@@ -474,5 +474,5 @@ impl Connector for Member {
     }
 }
 
-/// How long a former session with an empty outbox may take to disconnect (chosen).
+/// How long a former session with an empty outbox may take to disconnect.
 const STOP_MAX: Duration = Duration::from_secs(5);

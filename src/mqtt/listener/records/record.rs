@@ -257,5 +257,5 @@ const RETAINED: &str = "fogfun.types/retained";
 const MOVED: &str = "fogfun.types/moved";
 const AWAITED: &str = "fogfun.types/awaited";
 pub(crate) const POSTED_TYPES: [&str; 4] = [PUBLISHED, RETAINED, MOVED, AWAITED];
-/// A shorter payload is cheaper to copy than to share (chosen).
+/// A shorter payload is cheaper to copy than to share.
 pub(in crate::listener) const SHARED_BYTES_MIN: usize = 4 * 1024;

@@ -270,7 +270,7 @@ impl WatchedClient {
 const BEAT: Duration = Duration::from_millis(10);
 const SILENCE_BEATS: u32 = 20;
 /// A pause counts as long if it exceeds twice the client's round trip by this many 10 ms ticks. A shorter one
-/// may be the jitter of a client that has more to send (chosen).
+/// may be the jitter of a client that has more to send.
 const PAUSE_BEATS_MIN: u32 = 4;
 /// The most idle time, in 10 ms ticks, for which timers wait for one client's backlog (chosen: in these 2 s,
 /// a client that awaits each acknowledgement sends 200 queued records at a round trip of 10 ms).

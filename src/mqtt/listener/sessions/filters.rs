@@ -357,5 +357,5 @@ pub(crate) fn add_identifier(options: SubscriptionOptions, properties: &mut Vec<
 }
 
 /// The most retained values that one filter sends early, ahead of newer records. Their hashes add 9 KiB to
-/// the stored filter (chosen).
+/// the stored filter.
 const SENT_AHEAD_MAX: Limit<usize> = Limit { real: 1_024, tiny: 8 };

@@ -45,6 +45,6 @@ impl DeliveryDelay {
     }
 }
 
-/// The longest transit time of a packet (chosen). A packet that arrives within this time after a record was
+/// The longest transit time of a packet. A packet that arrives within this time after a record was
 /// queued may have been sent before that record, so it does not prove that the client is still alive.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(10);

@@ -660,6 +660,5 @@ const COPIES_BYTES_MAX: usize = 256 * 1024;
 /// The most stored records that one call drops from a queue, which limits the size of the resulting log
 /// entry.
 const DROPPED_AT_ONCE: usize = 1_024;
-/// An unacknowledged record counts as skipped once the client has acknowledged one this many records later
-/// (chosen).
+/// An unacknowledged record counts as skipped once the client has acknowledged one this many records later.
 const LATER_ACKS_MIN: u64 = 100;

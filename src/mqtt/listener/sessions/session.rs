@@ -501,8 +501,7 @@ pub(crate) const SESSION_BYTES: usize = size_of::<Session>() + 256;
 /// Even if memory is full, a session gets this many bytes for its filters, and as many for its will (chosen:
 /// six filters, where Tasmota has three). `connectionsMax` bounds the number of such sessions.
 pub(crate) const SMALL_SESSION_BYTES: usize = 2 * 1024;
-/// How many record numbers one write of the session reserves. A restart skips at most this many packet ids
-/// (chosen).
+/// How many record numbers one write of the session reserves. A restart skips at most this many packet ids.
 const NUMBERS_RESERVED: u64 = 64;
 /// A client that resumes its session repeats its unfinished QoS 2 records at once. A packet id that it has
 /// not repeated within this time is forgotten.

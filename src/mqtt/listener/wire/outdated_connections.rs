@@ -101,7 +101,7 @@ pub(crate) fn only_qos_0(
 }
 
 /// If it is unknown whether a connection is the client's newest, it is delayed this long to see whether it
-/// closes. If the client has abandoned it, the close follows right behind its bytes (chosen).
+/// closes. If the client has abandoned it, the close follows right behind its bytes.
 pub(crate) const CLOSE_AWAITED: Duration = Duration::from_millis(500);
 /// The uncertainty of a connection's arrival time: three readings of a kernel clock that ticks 100 times a
 /// second.
