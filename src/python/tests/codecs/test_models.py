@@ -1,4 +1,4 @@
-"""Pydantic's models as payloads, replies, answers and results. `.ci/nightly pydantic` installs Pydantic."""
+"""Pydantic's models as payloads, replies, answers and results. `.ci/run pydantic` installs Pydantic."""
 
 from __future__ import annotations
 
