@@ -376,6 +376,7 @@ impl Server {
 
     /// Closes a session's connection, if it has one. A clean session ends with it.
     fn disconnect(&mut self, session_number: u64, reason: Option<u8>, context: &mut ListenerContext<'_>) {
+        self.on_device_leaving(session_number, context);
         let Some(session) = self.sessions.touch(session_number) else { return };
         let Some(connection) = session.connection.as_ref().map(|it| it.writer.connection) else { return };
         if reason != Some(code::SHUTTING_DOWN) {

@@ -122,7 +122,8 @@ impl Server {
         let user = connect.login.as_ref().map(|login| login.user.as_str());
         let mut takeovers = (context.now, 0);
         let mut resumed = None;
-        let is_known = self.sessions.with_id(&connect.client_id).is_some();
+        let is_known = self.sessions.with_id(&connect.client_id).is_some()
+            || self.ended.reached_at(&connect.client_id).is_some();
         if let Some(old) = self.sessions.with_id(&connect.client_id) {
             let (since, count) =
                 Some(old.takeovers).filter(|it| context.now < it.0 + TAKEOVERS_WITHIN).unwrap_or(takeovers);
@@ -135,7 +136,7 @@ impl Server {
             if let Some(old) = self.sessions.get_mut(session_number) {
                 old.discard_held_will(context);
                 if is_same_user && old.is_lost_by_board(Some(arrival.route), context.now) {
-                    old.suspend_will(context);
+                    old.suspend_will(None, context);
                 }
             }
             self.disconnect(session_number, Some(code::TAKEN_OVER), context);
@@ -168,7 +169,7 @@ impl Server {
             session.attach(arrival, awaited, context);
         }
         if !is_known {
-            self.suspend_older_wills(session_number, context);
+            self.suspend_older_will(session_number, context);
         }
 
         // A resumed session already has filters and may send no SUBSCRIBE, so register it as a subscriber

@@ -86,6 +86,11 @@ pub(crate) struct Session {
     unused_number: Option<u64>,
     pub(crate) will: Option<Box<Will>>,
     suspended_will: Option<Box<SuspendedWill>>,
+    /// Whether the connection counts as the return of a device whose earlier connection a board has lost.
+    pub(crate) has_returned: bool,
+    /// How many devices with this session's key have returned and left again since its client was last
+    /// heard. That many new connections are theirs, and leave this session's will alone.
+    pub(crate) departed_siblings: u16,
     /// Whether this session is currently written to storage.
     is_stored: bool,
     /// Whether a retained will is still to be stored, because storage had no room.
@@ -157,6 +162,8 @@ impl Session {
             unused_number: stored.unused_number,
             will: stored.will.as_ref().and_then(Will::inherit).map(Box::new),
             suspended_will: None,
+            has_returned: false,
+            departed_siblings: 0,
             is_stored: is_persistent || stored.will.is_some(),
             owes_will: false,
             forget_at: None,

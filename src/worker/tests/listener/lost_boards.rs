@@ -285,6 +285,52 @@ fn a_known_client_id_discards_only_its_own_will() {
 }
 
 #[test]
+fn of_three_equal_devices_each_that_returns_discards_one_will() {
+    for fate in [Fate::Silent, Fate::Interrupted] {
+        for returned in 0..=3 {
+            let mut home = Home::new();
+            let old = [""; 3].map(|id| home.connect(PUMP, ATTIC, device(clean(id))));
+            home.suffer(fate, &old);
+            for route in [CELLAR, Direct, CELLAR].into_iter().take(returned) {
+                home.connect(PUMP, route, device(clean("")));
+            }
+            assert_eq!(home.seen_within(120), vec!["gone"; 3 - returned]);
+        }
+    }
+}
+
+#[test]
+fn a_device_that_returns_again_discards_no_further_will() {
+    for id in ["", "pump"] {
+        for fate in [Fate::Silent, Fate::Interrupted] {
+            let mut home = Home::new();
+            let old = [id, "", ""].map(|id| home.connect(PUMP, ATTIC, device(clean(id))));
+            home.suffer(fate, &old);
+            for _ in 0..2 {
+                let brief = home.connect(PUMP, CELLAR, device(clean(id)));
+                home.rig.send(brief, DISCONNECT);
+                home.suffer(Fate::Silent, &[brief]);
+            }
+            home.connect(PUMP, CELLAR, device(clean(id)));
+            assert_eq!(home.seen_within(120), ["gone"; 2], "{id}");
+        }
+    }
+}
+
+#[test]
+fn a_brief_connection_gives_back_the_will_of_a_client_that_was_never_interrupted() {
+    for (fate, wills) in [(Fate::Silent, 1), (Fate::Interrupted, 0)] {
+        let mut home = Home::new();
+        let idle = home.connect(PUMP, ATTIC, device(clean("idle")));
+        home.suffer(fate, &[idle]);
+        let brief = home.connect(PUMP, CELLAR, device(clean("brief")));
+        home.rig.send(brief, DISCONNECT);
+        home.suffer(Fate::Silent, &[brief]);
+        assert_eq!(home.seen_within(120), vec!["gone"; wills]);
+    }
+}
+
+#[test]
 fn another_user_discards_no_will() {
     for id in ["pump", ""] {
         let mut home = Home::from_rig(Rig::with(|config| {

@@ -12,6 +12,8 @@ use crate::listener::records::will::Will;
 #[derive(Debug)]
 pub(super) struct SuspendedWill {
     pub(super) will: Box<Will>,
+    /// The number of the session that seems to be the same device, if that is another session.
+    successor: Option<u64>,
     /// When the first bytes arrived after the suspension.
     heard_at: Option<Instant>,
 }
@@ -23,11 +25,27 @@ impl Session {
         self.route != route || self.connection.as_ref().is_some_and(|connection| connection.may_return(now))
     }
 
+    /// When the client was last heard on a connection that may still work; `None` if it has none.
+    pub(crate) fn last_sign_of_life(&self, now: Instant) -> Option<Instant> {
+        let connection = self.connection.as_ref()?;
+        (!connection.may_return(now)).then_some(connection.heard_at)
+    }
+
+    pub(crate) fn has_suspended_will(&self) -> bool {
+        self.suspended_will.is_some()
+    }
+
+    /// Whether the session `successor` has suspended this will, although this connection may still work.
+    pub(crate) fn may_outlive(&self, successor: u64, now: Instant) -> bool {
+        self.suspended_will.as_ref().is_some_and(|suspended| suspended.successor == Some(successor))
+            && self.last_sign_of_life(now).is_some()
+    }
+
     /// Removes the will. An open connection can get it back by sending on.
-    pub(crate) fn suspend_will(&mut self, context: &mut ListenerContext<'_>) {
+    pub(crate) fn suspend_will(&mut self, successor: Option<u64>, context: &mut ListenerContext<'_>) {
         let Some(will) = self.will.take() else { return };
         if self.connection.is_some() {
-            self.suspended_will = Some(Box::new(SuspendedWill { will, heard_at: None }));
+            self.suspended_will = Some(Box::new(SuspendedWill { will, successor, heard_at: None }));
         }
         self.store(context);
     }
@@ -37,13 +55,19 @@ impl Session {
         let now = context.now;
         let Some(connection) = &mut self.connection else { return };
         connection.on_received(now, bytes);
+        self.departed_siblings = 0;
 
         let Some(suspended) = &mut self.suspended_will else { return };
         let first_heard_at = *suspended.heard_at.get_or_insert(now);
         if now >= first_heard_at + ALIVE_TIME_MIN {
-            self.will = self.suspended_will.take().map(|suspended| suspended.will);
-            self.store(context);
+            self.restore_will(context);
         }
+    }
+
+    pub(crate) fn restore_will(&mut self, context: &mut ListenerContext<'_>) {
+        let Some(suspended) = self.suspended_will.take() else { return };
+        self.will = Some(suspended.will);
+        self.store(context);
     }
 }
 
