@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::function::{AsyncOperation, panicked};
-use fogfun_core::remote::call::{CallAttempt, CallKind, CallNumber, CallOutcome};
+use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::extension::{BatchStop, StopCause};
 use fogfun_core::remote::outcome::{judge, printable};
@@ -134,6 +134,11 @@ fn outcome_of(outcome: &CallOutcome, retry: &RetryPolicy) -> DeliveryOutcome {
         (Ok(reply), _) => reply,
         // The cause is quoted without the words of the transport, which mean nothing to an output's user.
         (Err(_), CallOutcome::Answered { body, .. }) => return DeliveryOutcome::Failed(printable(body)),
+        (Err(_), CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text, .. }) => {
+            return DeliveryOutcome::Failed(format!(
+                "{text}, the endpoint's `transport.call` in module.yaml"
+            ));
+        }
         (Err(_), CallOutcome::Failed { text, .. }) => return DeliveryOutcome::Failed(text.clone()),
     };
     match BatchStop::read(&reply.body, 1) {

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use fogfun_core::value::json::DELIVERIES_TYPENAME;
 use fogfun_core::{FunctionError, TypedValue};
 use fogfun_module::Module;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::Result;
 
@@ -38,10 +40,35 @@ pub(crate) struct TypedReceiver<T> {
     read: fn(&[u8]) -> serde_json::Result<Vec<Delivery<T>>>,
 }
 
-impl<T: DeserializeOwned> TypedReceiver<T> {
+impl<T: Serialize + DeserializeOwned> TypedReceiver<T> {
     pub(crate) const fn new(function: fn(Vec<Delivery<T>>) -> Result) -> Self {
-        Self { function, read: |json| serde_json::from_slice(json) }
+        Self { function, read: read_deliveries::<T> }
     }
+}
+
+fn read_deliveries<T: Serialize + DeserializeOwned>(json: &[u8]) -> serde_json::Result<Vec<Delivery<T>>> {
+    let stored: Vec<Delivery<&RawValue>> = serde_json::from_slice(json)?;
+    stored.into_iter().map(|it| Ok(Delivery::new(it.key, it.id, read_whole(it.value.get())?))).collect()
+}
+
+/// Refuses a value that would lose a key, as after the rename of a field that has a default.
+fn read_whole<T: Serialize + DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    let mut unknown = None;
+    let note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
+    let value: T = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note)?;
+    let Some(path) = unknown else { return Ok(value) };
+
+    // A type may write a key that it does not read, such as the tag of a struct.
+    let rewritten: Value = serde_json::from_str(&serde_json::to_string(&value)?)?;
+    if rewritten == serde_json::from_str::<Value>(json)? {
+        return Ok(value);
+    }
+
+    // `serde_ignored` writes `?` for each `Option` along the path.
+    let key = path.replace("?.", "");
+    Err(serde_json::Error::custom(format!(
+        "it has the key `{key}`, which the type lacks. After a rename, add `#[serde(alias = …)]`"
+    )))
 }
 
 impl<T: 'static> TypedReceiver<T> {
@@ -93,5 +120,31 @@ impl ReceiverBinder {
                 .map_err(|error| FunctionError::caused_by(format!("for the output at {place}"), error))?;
             Ok(TypedValue::default())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(default, tag = "type")]
+    struct Sale {
+        #[serde(alias = "price")]
+        fee: i64,
+    }
+
+    #[test]
+    fn only_a_value_that_would_lose_a_key_is_refused() {
+        let read = |value: &str| {
+            let json = format!(r#"[{{"key":"k","id":"a","value":{value}}}]"#);
+            read_deliveries::<Sale>(json.as_bytes()).map(|deliveries| deliveries[0].value.fee)
+        };
+        let error = read(r#"{"cents":350}"#).unwrap_err().to_string();
+        assert!(error.contains("has the key `cents`"), "{error}");
+
+        assert_eq!(read(r#"{"type":"Sale","fee":350}"#).unwrap(), 350);
+        assert_eq!(read(r#"{"price":350}"#).unwrap(), 350);
+        assert_eq!(read("{}").unwrap(), 0);
     }
 }

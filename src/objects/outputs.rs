@@ -124,7 +124,7 @@ impl<T> Output<T> {
     }
 }
 
-impl<T: DeserializeOwned> Output<T> {
+impl<T: Serialize + DeserializeOwned> Output<T> {
     /// Passes the committed values to a function, such as one that writes to a database. Values that wait
     /// are stored under `name`, such as `"shop/books"`.
     ///

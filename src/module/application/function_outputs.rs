@@ -1,6 +1,8 @@
 //! Checks the outputs to functions against what the application binds.
 
-use fogfun_core::wiring::Wiring;
+use fogfun_core::remote::config::ServedTypes;
+use fogfun_core::wiring::{FunctionBinding, Wiring};
+use fogfun_document::settings::DeclaredSettings;
 use fogfun_http::egress::FunctionEgressConfig;
 
 use super::Application;
@@ -17,6 +19,31 @@ impl Application {
                 let help = "remove this document, and see docs/guide/database.md".to_owned();
                 errors.add(output.place(&["function"]), message, help);
             }
+            self.check_timeout(&output, errors);
         }
+    }
+
+    /// Refuses a `timeout` that no call could use, because the node would give the call up earlier, and
+    /// repeat it without end.
+    fn check_timeout(&self, output: &DeclaredSettings<FunctionEgressConfig>, errors: &mut ErrorCollector) {
+        let Some(FunctionBinding::Remote(index)) = self.binding(&output.function) else { return };
+        let endpoint = &self.endpoints[index.0];
+        let limit = endpoint.transport.work_time_max();
+        let is_in_rust = self.operations.contains_key(&output.function);
+        if is_in_rust || output.explicit("timeout").is_none() || output.timeout <= limit {
+            return;
+        }
+
+        let functions = match &endpoint.functions {
+            ServedTypes::Function(name) => name.to_string(),
+            ServedTypes::Namespace(name) => format!("{name}/*"),
+        };
+        let message = format!("this `timeout` is longer than the endpoint's `call` timeout of {limit:?}");
+        let help = format!(
+            "raise that too: add a document of kind `io.statefun.endpoints.v2/http` to module.yaml, with \
+             `spec: {{functions: {functions}, transport: {{call: {} s}}}}`",
+            output.timeout.as_millis().div_ceil(1_000)
+        );
+        errors.add(output.place(&["timeout"]), message, help);
     }
 }

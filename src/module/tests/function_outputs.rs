@@ -34,6 +34,21 @@ fn the_function_must_be_an_operation_or_belong_to_the_python_application() {
 }
 
 #[test]
+fn a_timeout_beyond_that_of_the_programs_endpoint_is_refused_with_the_remedy() {
+    let link = |own: &str| {
+        let module = format!("{}{own}", PythonApp::document("app.py"));
+        let wiring = format!("{}{ENDPOINT}", OUTPUT.replace("a/write", "a/write, timeout: 300 s"));
+        let specification = parse(&UserDocumentFacts::from_text(&module).join(&module, &wiring)).unwrap();
+        Application::link(Module::new(), specification).map(drop)
+    };
+    let remedy = "spec: {functions: a/*, transport: {call: 300 s}}";
+    let error = link("").unwrap_err().to_string();
+    assert!(error.contains("`call` timeout of 120s") && error.contains(remedy), "{error}");
+
+    link(&format!("\n---\nkind: io.statefun.endpoints.v2/http\n{remedy}\n")).unwrap();
+}
+
+#[test]
 fn only_a_function_in_python_keeps_the_application_from_moving_to_flink() {
     let obstacles = in_python().incompatibilities_in_documents();
     assert!(

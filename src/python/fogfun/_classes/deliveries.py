@@ -16,6 +16,7 @@ from typing import Any, Callable, Generic, Mapping, TypeVar
 from .._calls.context import CallContext
 from .._calls.errors import Reject, place_of_frame, refusal_from
 from .._codecs.codec import Codec, convert
+from .._codecs.unused import UNUSED, UnusedAttributes
 from .._serving import forks
 from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
@@ -116,7 +117,10 @@ class Deliverer:
         # The node gives up a call after its endpoint's timeout, but cannot stop it.
         if not self._running.acquire(blocking=False):
             frame = sys._current_frames().get(self._thread.ident or 0)
-            raise TimeoutError(f"its last call has not returned{place_of_frame(frame)}")
+            raise TimeoutError(
+                "its last call has exceeded the endpoint's `transport.call` in module.yaml, and has not"
+                f" returned{place_of_frame(frame)}"
+            )
         try:
             if self._thread.ident is None:
                 self._thread.start()
@@ -129,11 +133,22 @@ class Deliverer:
             raise refusal_from(error) if isinstance(error, self._receiver.refused) else error
 
     def _read(self, plain: dict[str, Any]) -> Delivery[Any]:
+        unused = UnusedAttributes()
+        outer = UNUSED.set(unused)
         try:
             value = convert(self._codec.load, plain["value"], "value")
         except Exception as error:
             # No retry makes the value readable, so it becomes a dead letter and holds up no other.
             raise refusal_from(error) from None
+        finally:
+            UNUSED.reset(outer)
+
+        if unused.new_keys:
+            key = unused.new_keys[0]
+            raise Reject(
+                f"the value has the attribute `{key}`, which its dataclass does not declare. If you have"
+                f' renamed it, write `Annotated[…, Key("{key}")]`, and run `fogfun dlq retry`'
+            )
         return Delivery(plain["key"], plain["id"], value)
 
     def _work(self) -> None:

@@ -154,6 +154,19 @@ class Calls(unittest.TestCase):
                 serving(calls.append)(message)
         self.assertEqual(calls, [])
 
+    def test_a_value_with_a_renamed_attribute_is_refused_until_a_key_names_it(self) -> None:
+        deliveries: list[Any] = []
+        with self.assertRaisesRegex(Reject, r'Key\("day"\)'):
+            serving(deliveries.extend, ("day: date", "sold: date = date.min"))(Message(SALE))
+        self.assertEqual(deliveries, [])
+
+        edits = [
+            ("day: date", "sold: Annotated[date, Key('day')] = date.min"),
+            ("from fogfun", "from typing import Annotated\nfrom fogfun"),
+        ]
+        serving(deliveries.extend, *edits)(Message(SALE))
+        self.assertEqual(deliveries[0].value.sold, date(2027, 1, 2))
+
     def test_calls_never_overlap_and_have_one_thread(self) -> None:
         threads: SimpleQueue[int] = SimpleQueue()
         may_return = threading.Event()
@@ -167,7 +180,7 @@ class Calls(unittest.TestCase):
         first.start()
         thread = threads.get()
         with self.assertRaisesRegex(
-            TimeoutError, r"has not returned \(test_deliveries.py, line \d+, in hang"
+            TimeoutError, r"`transport.call` .* has not returned \(test_deliveries.py, line \d+, in hang"
         ):
             handle(Message(SALE))
 
