@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter};
+use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, Status};
 use fogfun_core::limits::DEAD_LETTERS_MAX;
 use fogfun_core::state::key::CONNECTOR_TYPE;
 
@@ -161,8 +161,19 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
-    print("A question is not listed: its sender gets the failure as the answer.");
+    if calls_function(data, egress) {
+        print("The function may have stored this result, so `fogfun dlq retry` keeps its key.");
+        print("If a call still hangs, later results wait until it returns or the node restarts.");
+    } else {
+        print("A question is not listed: its sender gets the failure as the answer.");
+    }
     Ok(Exit::Done)
+}
+
+fn calls_function(data: &Path, egress: &str) -> bool {
+    let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return false };
+    let Ok(status) = Status::decode(&line) else { return false };
+    status.connectors().any(|connector| connector.name == egress && connector.calls_function)
 }
 
 fn filter(

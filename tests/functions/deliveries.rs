@@ -33,7 +33,7 @@ fn a_hung_function_stalls_nothing_else_and_its_repeat_after_a_kill_adds_no_row()
     stage.ask("till/b/sell", "3");
     wait_for_file(&stage, "last", "3");
     let status = wait_for_status(&stage, "home/write: results wait, because the function has not returned");
-    assert!(status.contains("restart the node"), "{status}");
+    assert!(status.split_whitespace().collect::<Vec<_>>().join(" ").contains("restart the node"), "{status}");
     assert_eq!(stage.read("table"), "a:1 a:2");
 
     stage.node.kill();
@@ -41,6 +41,23 @@ fn a_hung_function_stalls_nothing_else_and_its_repeat_after_a_kill_adds_no_row()
     stage.start(&[]);
     wait_for_file(&stage, "table", "a:1 a:2 b:3");
     assert_eq!(stage.node.dead_letters().len(), 0);
+}
+
+#[test]
+fn a_row_that_was_set_aside_during_a_hang_is_not_stored_again_by_a_retry() {
+    let Some(mut stage) = Stage::with_app(BOOKS) else { return };
+    let hang = stage.node.write_file("hang", "");
+    stage.start(&[]);
+    stage.ask("till/a/sell", "1");
+    wait_for_status(&stage, "the function has not returned");
+    let added = stage.says(&["dlq", "add", "home/write"]);
+    assert!(added.contains("keeps its key") && !added.contains("question"), "{added}");
+
+    fs::remove_file(hang).unwrap();
+    let retried = stage.says(&["dlq", "retry", "--id", "home/write", "--yes"]);
+    assert!(retried.contains("sent again: 1"), "{retried}");
+    stage.ask("till/a/sell", "2");
+    wait_for_file(&stage, "table", "a:1 a:2");
 }
 
 #[test]
@@ -72,7 +89,8 @@ fn the_rows_of_a_renamed_function_wait_for_their_name() {
     let renamed = BOOKS.replace("def write(", "def insert(").replace("Output(write,", "Output(insert,");
     stage.node.write_file("app.py", &renamed);
     stage.start(&[]);
-    wait_for_status(&stage, "for an egress that is no longer in the module: home/write");
+    let status = wait_for_status(&stage, "for an egress that is no longer in the module: home/write");
+    assert!(status.contains(r#"`name="write"`"#), "{status}");
     stage.node.kill();
 
     fs::remove_file(down).unwrap();

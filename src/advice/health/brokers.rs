@@ -220,12 +220,14 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
         AlarmKind::HttpFailing if connector.calls_function && connector.has_expiry => {
             "Fix the cause. The node retries each result until it expires and becomes a dead letter. If \
              the function will never accept this result, `fogfun dlq add` with the name above makes it a \
-             dead letter now. If the function hangs, restart the node, and set timeouts in the function."
+             dead letter now, and lets up to 500 more refusals follow. A call that hangs holds up the later \
+             results even then: restart the node, and set timeouts in the function."
         }
         AlarmKind::HttpFailing if connector.calls_function => {
             "Fix the cause. The node retries, and nothing is lost. If the function will never accept this \
-             result, `fogfun dlq add` with the name above makes it a dead letter, and the later ones go \
-             on. If the function hangs, restart the node, and set timeouts in the function."
+             result, `fogfun dlq add` with the name above makes it a dead letter, and lets up to 500 more \
+             refusals follow. A call that hangs holds up the later results even then: restart the node, and \
+             set timeouts in the function."
         }
         AlarmKind::HttpHeld if connector.has_expiry => {
             "Correct the egress's URL, its login or the server; a changed egress needs a restart. \

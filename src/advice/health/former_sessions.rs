@@ -50,8 +50,10 @@ pub(super) fn check_removed_egresses(status: &Status) -> Option<Problem> {
         "They are queued for clients of the listener. Put the listener back until the clients have received \
          them. To discard them instead, give it `sessionExpiry: 1 s`."
     } else {
-        "Put the egress (the `Output` in Python and Rust) back under that name, with a receiver that works, \
-         and restart. Remove it again once the results are sent. If its receiver is gone for good, drop them."
+        "If you have renamed the function of a Python `Output`, give the `Output` its former name, such as \
+         `name=\"write\"` for `shop/write`, and restart. Otherwise put the egress (the `Output` in Python and \
+         Rust) back under that name, with a receiver that works, and restart. Remove it again once the \
+         results are sent. Only if its receiver is gone for good, drop them."
     };
     let first = names.clone().find(|name| name != fogfun_core::admin::LISTENER_NAME);
     let command = first.map(|name| format!("fogfun messages drop {name}"));

@@ -133,7 +133,8 @@ impl ProgramFault {
             Self::KeepsEnding => {
                 let text = with_cause(format!("`{name}` keeps exiting"), program);
                 let advice = "Fix the program: a message that crashes it at every attempt becomes a dead \
-                    letter. This alarm clears once the program has run for 30 s.";
+                    letter, but a result that crashes the function of an output waits. This alarm clears \
+                    once the program has run for 30 s.";
                 Problem::new(AlarmKind::ProgramKeepsEnding, text, advice)
             }
         }
@@ -156,6 +157,12 @@ mod tests {
 
     use super::*;
     use crate::health::judge;
+
+    #[test]
+    fn no_dead_letter_is_promised_for_a_result_that_crashes_the_program() {
+        let advice = ProgramFault::KeepsEnding.problem(&ProgramStatus::default()).advice;
+        assert!(advice.contains("a result that crashes the function of an output waits"), "{advice}");
+    }
 
     /// The problems of a node with the program `f.py`, while `endpoint` has been down for long.
     fn problems(mut program: Value, mut endpoint: Value) -> Vec<Problem> {

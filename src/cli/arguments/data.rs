@@ -351,7 +351,7 @@ pub(crate) struct DlqDrop {
 
 /// Turn messages that keep failing into dead letters, so that later ones can pass. This applies to the
 /// messages that a function answers with an error, or to the result that has been failing longest at an
-/// HTTP egress.
+/// HTTP egress or at an output to a function.
 #[derive(FromArgs)]
 #[argh(
     subcommand,

@@ -271,6 +271,10 @@ impl QueuedRecord {
         Envelope { caller: self.caller, value: self.value, headers }
     }
 
+    pub(super) fn message_id(&self) -> MessageId {
+        self.message_id
+    }
+
     /// The bytes that it takes in memory, with its place in a lane.
     pub(super) fn memory_bytes(&self) -> usize {
         let payloads = self.value.value.iter().chain([&self.body]).map(Payload::heap_bytes).sum::<usize>();

@@ -543,7 +543,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         if self.connectors.find(name).is_none() {
             return Err(format!(
-                "module.yaml no longer declares `{name}`: add it again, or drop its dead letters"
+                "module.yaml no longer declares `{name}`: add it again, or drop its dead letters. If you have \
+                 renamed the function of a Python `Output`, give that `Output` its former `name`"
             ));
         }
         if envelope.value.typename == UNDECODED_TYPENAME && envelope.value.value.is_none() {

@@ -1,4 +1,4 @@
-//! An output to a function in a worker, without threads or programs. The numbers H1 to H22 are those of the
+//! An output to a function in a worker, without threads or programs. The numbers H1 to H24 are those of the
 //! crash schedules in docs/internals/protocols/http-egress.md.
 
 use std::ops::Range;
@@ -221,7 +221,7 @@ fn h5_a_refused_result_is_in_the_outbox_or_a_dead_letter_and_never_both() {
 }
 
 #[test]
-fn h6_a_retried_dead_letter_has_its_sender_and_a_new_key() {
+fn h6_a_retried_refusal_has_its_sender_and_a_new_key() {
     let mut rig = Rig::new("batch: 1");
     rig.commit(0..1);
     let first = rig.call().unwrap().remove(0);
@@ -233,6 +233,38 @@ fn h6_a_retried_dead_letter_has_its_sender_and_a_new_key() {
     let again = rig.call().unwrap().remove(0);
     assert_eq!((&again["id"], &again["value"]), (&first["id"], &first["value"]));
     assert_ne!(again["key"], first["key"]);
+}
+
+#[test]
+fn h24_a_dead_letter_that_the_function_may_have_stored_keeps_its_key() {
+    let hang: fn(&mut Rig) = |rig| {
+        rig.wait(30_000);
+        assert!(rig.set_aside());
+        rig.end(DeliveryOutcome::Returned);
+    };
+    let fail: fn(&mut Rig) = |rig| {
+        rig.end(failed());
+        assert!(rig.set_aside());
+    };
+    let expire: fn(&mut Rig) = |rig| {
+        rig.wait(60_000);
+        rig.end(failed());
+    };
+    for give_up in [hang, fail, expire] {
+        let mut rig = Rig::new("batch: 1, giveUpAfter: 60 s");
+        rig.commit(0..1);
+        let first = rig.call();
+        for seed in [2, 3] {
+            give_up(&mut rig);
+            assert_eq!(rig.dead_letters().len(), 1);
+            rig.bench.seed = seed;
+            rig.restart();
+
+            rig.bench.ask_worker(0, AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+            rig.commit(0..0);
+            assert_eq!(rig.call(), first);
+        }
+    }
 }
 
 #[test]
@@ -414,6 +446,17 @@ fn a_function_that_refuses_everything_does_not_use_up_a_backlog() {
     assert!(alarms.iter().any(|it| it.contains("has refused the last 500 results")), "{alarms:?}");
 
     assert_eq!(rig.serve(40, accept), all(500..600));
+}
+
+#[test]
+fn dlq_add_lets_further_refusals_become_dead_letters() {
+    let mut rig = Rig::new("batch: 1");
+    rig.commit(0..600);
+    let function = |values: &[usize]| if values == [599] { DeliveryOutcome::Returned } else { refused() };
+    assert_eq!(rig.serve(1, function), all(0..0));
+
+    assert!(rig.set_aside());
+    assert_eq!(rig.serve(1, function), [599]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTHING_AT};
 
 use super::config::FunctionEgressConfig;
+use super::kept_key;
 use super::queue::{CallEnd, CallMembership, DeliveryOutcome, DeliveryQueue};
 use crate::egress::config::BodyFormat;
 use crate::egress::record::{NumberedRecord, QueuedRecord};
@@ -98,7 +99,8 @@ impl FunctionEgress {
         match self.queue.end(self.now, outcome) {
             CallEnd::Delivered(records) => records.iter().for_each(|record| self.delete(record)),
             CallEnd::Refused(record, reason) => {
-                self.dead_letter(record, DeadLetterKind::Refused, &reason, worker);
+                let letter = self.take_letter(record);
+                worker.dead_letter(letter, DeadLetterReason::new(DeadLetterKind::Refused, reason.as_str()));
             }
             CallEnd::Failed(reason) => worker.event(AlarmKind::HttpRetry, &reason),
             CallEnd::Undecided => {}
@@ -130,6 +132,7 @@ impl FunctionEgress {
         self.unfinished_bytes -= record.memory_bytes();
     }
 
+    /// Makes a dead letter of a record that a failed or a running call may have stored.
     fn dead_letter(
         &mut self,
         record: NumberedRecord,
@@ -137,9 +140,16 @@ impl FunctionEgress {
         reason: &str,
         worker: &mut dyn WorkerApi,
     ) {
+        let message_id = record.1.message_id();
+        let mut letter = self.take_letter(record);
+        kept_key::write(message_id, &mut letter);
+        worker.dead_letter(letter, DeadLetterReason::new(kind, reason));
+    }
+
+    fn take_letter(&mut self, record: NumberedRecord) -> Envelope {
         self.delete(&record);
         self.undelivered += 1;
-        worker.dead_letter(record.1.into_letter(), DeadLetterReason::new(kind, reason));
+        record.1.into_letter()
     }
 
     fn with_failure(&self, what: &str) -> String {
@@ -228,7 +238,11 @@ impl Connector for FunctionEgress {
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
         let sent = self.config.give_up_after.map(|_| self.expiry.sent_at(now));
+        let kept_id = kept_key::read(envelope);
         RecordSendMetadata { salt: Some(self.salt), sent }.write(envelope);
+        if let Some(message_id) = kept_id {
+            kept_key::write(message_id, envelope);
+        }
     }
 
     fn handle_outgoing(
@@ -238,7 +252,8 @@ impl Connector for FunctionEgress {
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let stamp = RecordSendMetadata::read(value.envelope);
-        let mut record = record_of(value.envelope, stamp.salted(value.message_id))?;
+        let message_id = kept_key::read(value.envelope).unwrap_or_else(|| stamp.salted(value.message_id));
+        let mut record = record_of(value.envelope, message_id)?;
         record.sent = stamp.sent;
         if !value.has_room {
             return Err(SendError::NoRoom { time_ms: None });

@@ -13,12 +13,14 @@
 //! - At most one call runs. The connector never abandons it, because no timeout can stop a function.
 //! - A record is deleted only when a call with it has returned, in the commit that stores its dead letter, or
 //!   by `messages drop`.
+//! - A dead letter keeps its key unless the function has refused it, because the function may have stored it.
 //!
 //! The connector does not know the function's language, or the process that runs it.
 //! docs/internals/protocols/http-egress.md has the crash schedules.
 
 mod config;
 mod connector;
+mod kept_key;
 mod queue;
 
 use std::sync::Arc;

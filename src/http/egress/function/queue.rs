@@ -29,7 +29,7 @@ pub(super) struct DeliveryQueue {
     /// The number of the last record in the last call that failed.
     last_suspect: Option<u64>,
     streak: Option<FailureStreak>,
-    /// How many records the function has refused since it last accepted one.
+    /// How many records the function has refused since it last accepted one, or `dlq add` removed one.
     refusals: usize,
     /// The time that `rate` leaves between two calls, and when the current such interval ends.
     spacing: Duration,
@@ -190,9 +190,12 @@ impl DeliveryQueue {
         self.last_suspect = Some(call.last);
     }
 
-    /// Removes the first record, if it was alone in the last call that failed.
+    /// Removes the first record, if it was alone in the last call that failed. The operator thereby confirms
+    /// the refusals so far, so that further ones become dead letters again.
     pub(super) fn take_culprit(&mut self) -> Option<NumberedRecord> {
-        self.take_first(self.streak.as_ref()?.culprit?)
+        let culprit = self.take_first(self.streak.as_ref()?.culprit?)?;
+        self.refusals = 0;
+        Some(culprit)
     }
 
     /// Removes the first record, if it is alone in the running call.
