@@ -122,29 +122,3 @@ impl ReceiverBinder {
         })
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-    #[serde(default, tag = "type")]
-    struct Sale {
-        #[serde(alias = "price")]
-        fee: i64,
-    }
-
-    #[test]
-    fn only_a_value_that_would_lose_a_key_is_refused() {
-        let read = |value: &str| {
-            let json = format!(r#"[{{"key":"k","id":"a","value":{value}}}]"#);
-            read_deliveries::<Sale>(json.as_bytes()).map(|deliveries| deliveries[0].value.fee)
-        };
-        let error = read(r#"{"cents":350}"#).unwrap_err().to_string();
-        assert!(error.contains("has the key `cents`"), "{error}");
-
-        assert_eq!(read(r#"{"type":"Sale","fee":350}"#).unwrap(), 350);
-        assert_eq!(read(r#"{"price":350}"#).unwrap(), 350);
-        assert_eq!(read("{}").unwrap(), 0);
-    }
-}

@@ -41,7 +41,8 @@ impl Application {
         let message = format!("this `timeout` is longer than the endpoint's `call` timeout of {limit:?}");
         let help = format!(
             "raise that too: add a document of kind `io.statefun.endpoints.v2/http` to module.yaml, with \
-             `spec: {{functions: {functions}, transport: {{call: {} s}}}}`",
+             `spec: {{functions: {functions}, transport: {{call: {} s}}}}`. A new module.yaml must \
+             also have a document of kind `fogfun.python.v1/app` (docs/reference/module-yaml.md)",
             output.timeout.as_millis().div_ceil(1_000)
         );
         errors.add(output.place(&["timeout"]), message, help);

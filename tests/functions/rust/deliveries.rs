@@ -91,6 +91,54 @@ fn what_does_not_apply_to_a_function_is_refused() {
     assert_says(&unknown_key, "unknown key `requestsMax` in an output to a function");
 }
 
+/// Its type writes the key `type`, but does not read it.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+#[serde(default, tag = "type")]
+struct Sale {
+    #[serde(alias = "price")]
+    fee: i64,
+}
+
+static FEES: Mutex<Vec<i64>> = Mutex::new(Vec::new());
+
+fn note_fees(sales: Vec<Delivery<Sale>>) -> Result {
+    FEES.lock().unwrap().extend(sales.into_iter().map(|sale| sale.value.fee));
+    Ok(())
+}
+
+#[derive(Default, State)]
+struct Gate {}
+
+#[function("home/gate")]
+impl Gate {
+    const SALES: Output<Sale> = Output::to("home/sales", note_fees);
+
+    #[on("gate/{id}")]
+    fn left(&self, cx: &mut Cx<Self>, fee: i64) {
+        cx.publish(Self::SALES, Sale { fee });
+    }
+}
+
+#[test]
+fn only_a_value_that_would_lose_a_key_is_refused() {
+    let module = Module::from(App::new("home").with::<Gate>());
+    let specification = Specification::parse("module.yaml", &module.with_wiring(""), &|_| None).unwrap();
+    let application = Application::link(module, specification).unwrap();
+    let call = |value: &str| {
+        let json = format!(r#"[{{"key":"k","id":"a","value":{value}}}]"#);
+        let operation = &application.operations[&TypeName::from_static("home/sales")];
+        operation.run(&TypedValue::new(DELIVERIES_TYPENAME, json.into_bytes()))
+    };
+    let error = call(r#"{"cents":350}"#).unwrap_err();
+    assert!(error.is_terminal(), "{error}");
+    assert_says(&error.to_string(), "has the key `cents`");
+
+    for value in [r#"{"type":"Sale","fee":1}"#, r#"{"price":2}"#, "{}"] {
+        call(value).unwrap();
+    }
+    assert_eq!(*FEES.lock().unwrap(), [1, 2, 0]);
+}
+
 #[derive(Default, State)]
 struct Twin {}
 
