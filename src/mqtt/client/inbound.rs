@@ -600,8 +600,11 @@ impl InboundHandshakes {
 
         for (number, entry) in self.window.iter() {
             if entry.state == HandshakeState::Open {
-                let is_known = self.by_packet.contains_key(&entry.of.packet_id);
-                assert!(is_known, "a repeat of entry {number} would count as new");
+                // A crash can bring back an entry whose packet id a later entry has taken over.
+                let is_recovered = entry.of.came_on.is_none();
+                let is_known = self.by_packet.get(&entry.of.packet_id) == Some(&number);
+                assert!(is_known || is_recovered, "a repeat of entry {number} would count as new");
+
                 let is_unproven = self.unproven.iter().any(|(unproven, _)| *unproven == number);
                 assert!(!is_unproven, "a PINGRESP would finish entry {number} before its PUBREL");
             }
