@@ -44,7 +44,10 @@ impl MqttConsole {
             && let Err(error) = smol::block_on(self.serve(&client_id))
         {
             if self.is_at_node
-                && matches!(error, ClientError::Io(_) | ClientError::Closed | ClientError::Reason(_))
+                && matches!(
+                    error,
+                    ClientError::Io(_) | ClientError::Closed | ClientError::Silent | ClientError::Reason(_)
+                )
             {
                 std::thread::sleep(RESTART_PAUSE);
                 continue;
