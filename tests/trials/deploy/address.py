@@ -1,4 +1,4 @@
-"""Three boards are one broker at one address, and a Swarm's Mosquitto loses its board.
+"""Three boards are one broker at one address, and a board's Mosquitto stops or dies.
 
 The devices of house.py know only one address, and check that each reading counts once.
 """
@@ -8,13 +8,14 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from engines import Engine, run, until
-from logins import LAPTOP, NAMES, WithDocker
+from engines import Engine, until
+from holders import HERE, SHARED, Devices, await_cluster, holder, move_address
+from logins import LAPTOP, NAMES, WithDocker, install_mosquitto
+from networks import beside_network_manager, own_address_is_lost
 from pages import commands
+from standby import bad_days_of_standby
 from user import BOARDS, PATIENCE_SECONDS, User, claim
 
-HERE = Path(__file__).resolve().parent
-SHARED = "10.99.0.50"
 ATTIC = "10.99.0.1"
 
 
@@ -25,24 +26,6 @@ class WithStandIn(WithDocker):
         root = self.directory / "root"
         boot = f"cp {HERE}/systemctl {root}/usr/local/bin/; chroot {root} /usr/local/bin/systemctl boot"
         return super().script().replace("dockerd ", f"{boot}; dockerd ")
-
-
-class Devices:
-    def __init__(self, user: User, address: str, room: str) -> None:
-        self.process = user.laptop.start(f"exec python3 {HERE}/house.py {address} {room}")
-
-    def check(self, text: str) -> int:
-        """Returns how often the sensor has connected since the last check."""
-        assert self.process.stdin and self.process.stdout
-        print(file=self.process.stdin, flush=True)
-        line = self.process.stdout.readline()
-        assert line[:1].isdigit(), line + self.process.communicate()[0]
-        readings, gap, connections = line.split()
-        claim(f"{text}; {readings} readings count once, with a gap of {gap} s")
-        return int(connections)
-
-    def close(self) -> None:
-        self.process.communicate()
 
 
 def services_at_one_address(user: User, guest: User, release: Path) -> None:
@@ -60,6 +43,8 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
     with contextlib.closing(Devices(user, SHARED, "hall")) as devices:
         devices.check("the boards have replaced the broker")
         bad_days(user, devices)
+        own_address_is_lost(user, devices)
+        beside_network_manager(user, devices)
         second_laptop(user, guest, devices, "")
 
         user.site.insert_new_cards("kitchen")
@@ -71,6 +56,7 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
     for name in NAMES:
         user.type(f"ssh root@{name} systemctl stop fogfun-address")
     user.expect("fogfun status --on attic", "devices cannot connect", code=4)
+    guest.expect("cd; fogfun status --on pi@attic", "Devices cannot connect", "were not asked", code=4)
     user.expect("fogfun deploy", "holds the address")
     claim("status reports an address that no board holds, and deploy repairs it")
 
@@ -79,6 +65,26 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
     user.expect("fogfun deploy --unset address", f"give up {SHARED}")
     assert_removed(user, *NAMES)
     claim("uninstall and --unset address remove the address and its settings")
+
+
+def leaving_own_broker(user: User, release: Path) -> None:
+    """Follows the guide from the Mosquitto of a board to the shared address."""
+    install_mosquitto(user.site.lan.engines[0])
+    user.type("ssh root@attic systemctl enable --now mosquitto")
+    user.create_with_classes(release)
+    user.type(f"echo BROKER={ATTIC} >deploy.env; fogfun deploy {BOARDS}")
+    user.broker = f"-h {ATTIC}"
+    command = guide_command("cluster.md")
+    with user.books("°C", "three services use a board's Mosquitto, which deploy does not stop"):
+        user.expect(f"rm deploy.env; {command}", "all is well", "disable --now mosquitto", code=1)
+
+    user.expect("fogfun status --on attic", "All is well")
+    user.type("ssh root@attic systemctl disable --now mosquitto")
+    output = user.expect(command, f"{ATTIC}:1883 is stopped", "holds the address")
+    assert "warning" not in output and "cannot reach" not in output, output
+    with contextlib.closing(Devices(user, SHARED, "hall")) as devices:
+        devices.check("the boards replace the stopped Mosquitto without a warning")
+    user.expect("fogfun status --on attic", "All is well")
 
 
 def swarm_at_one_address(user: User, guest: User, release: Path) -> None:
@@ -197,19 +203,12 @@ def bad_days(user: User, devices: Devices) -> None:
     await_cluster(user)
     devices.check("its cable is plugged in again")
 
-    user.edit("°C", "degrees")
-    user.type("fogfun deploy")
-    devices.check("the application is updated")
+    bad_days_of_standby(user, devices)
 
 
 def lose_power(user: User, devices: Devices, board: Engine) -> None:
     """Moves the address to the board first, because only then do the devices depend on it."""
-    others = [name for name in NAMES if name != board.name]
-    for name in others:
-        user.type(f"ssh root@{name} systemctl stop fogfun-address")
-    assert holder(user) is board
-    for name in others:
-        user.type(f"ssh root@{name} systemctl enable --now fogfun-address")
+    move_address(user, board)
     role = "is active" if user.active() == board.name else "is a standby"
     devices.check(f"the address moves to {board.name}")
 
@@ -220,27 +219,12 @@ def lose_power(user: User, devices: Devices, board: Engine) -> None:
 
 
 def second_laptop(user: User, guest: User, devices: Devices, options: str) -> None:
+    login = f"pi@{holder(user).name}"
+    guest.expect(f"fogfun status --on {login}", f"{SHARED} is on {login}", "were not asked")
     guest.type(f"cp -r {user.folder} home; cd home; rm -f deploy.* devices-password access.acl")
     guest.expect(f"fogfun deploy {options} {BOARDS}", "keep    listener", "keep    address", "already")
     guest.type(f"cmp devices-password {user.folder}/devices-password")
     assert devices.check("a second laptop keeps the address and the password") == 0
-
-
-def holder(user: User) -> Engine:
-    def only_holder() -> Engine | None:
-        show = ("ip", "address", "show", "dev", "eth0", "to", SHARED)
-        holders = [board for board in user.site.lan.engines if run(*board.host.inside(*show))]
-        return holders[0] if len(holders) == 1 else None
-
-    return until("exactly one board holds the address", only_holder)
-
-
-def await_cluster(user: User) -> None:
-    def is_whole() -> bool:
-        return all(user.laptop.succeeds(f"fogfun status --ready --on root@{name}") for name in NAMES)
-
-    until("all boards are ready", is_whole, seconds=PATIENCE_SECONDS, pause=1)
-    holder(user)
 
 
 def assert_removed(user: User, *names: str) -> None:

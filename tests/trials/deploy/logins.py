@@ -127,10 +127,7 @@ class Site:
         self._installer = Laptop(self, "installer")
 
     def start_broker(self) -> None:
-        settings = (CROSS / "mosquitto/fogfun.conf").read_text()
-        (self._installer.home / "broker.conf").write_text(
-            f"{settings}\nlistener 1883\nallow_anonymous true\nlog_dest none\n"
-        )
+        (self._installer.home / "broker.conf").write_text(open_broker_settings())
         self._installer.start("mosquitto -c broker.conf")
 
     def insert_new_cards(self, *names: str) -> None:
@@ -213,9 +210,29 @@ def provide_mosquitto(engine: Engine) -> None:
     for name in ("tmp", "mosquitto/data"):
         (tree / name).mkdir(parents=True)
         os.chown(tree / name, 1883, 1883)
-    programs = ["/usr/sbin/mosquitto", "/usr/bin/mosquitto_passwd", "/bin/sh", "/bin/cat"]
-    libraries = set(re.findall(r"(/\S+) \(", run("ldd", *programs)))
-    run("cp", "--parents", "--dereference", *programs, *libraries, tree)
+    copy_programs(tree, "/usr/sbin/mosquitto", "/usr/bin/mosquitto_passwd", "/bin/sh", "/bin/cat")
     run("tar", "-cf", f"{tree}.tar", "-C", tree, ".")
     image = re.findall(r"MOSQUITTO_IMAGE:-(.*)}", (CROSS / "stack.yaml").read_text())[0]
     engine.docker("import", "--change", "USER 1883", f"{tree}.tar", image)
+
+
+def install_mosquitto(board: Engine) -> None:
+    """Gives a board with systemd this machine's Mosquitto as a service, which is not enabled yet."""
+    tree = board.directory / "root/opt/mosquitto"
+    tree.mkdir()
+    copy_programs(tree, "/usr/sbin/mosquitto")
+    (tree / "broker.conf").write_text(f"{open_broker_settings()}user root\n")
+    (board.directory / "root/etc/systemd/system/mosquitto.service").write_text(
+        "[Service]\nExecStart=chroot /opt/mosquitto /usr/sbin/mosquitto -c /broker.conf\n"
+        "[Install]\nWantedBy=multi-user.target\n"
+    )
+
+
+def open_broker_settings() -> str:
+    settings = (CROSS / "mosquitto/fogfun.conf").read_text()
+    return f"{settings}\nlistener 1883\nallow_anonymous true\nlog_dest none\n"
+
+
+def copy_programs(tree: Path, *programs: str) -> None:
+    libraries = set(re.findall(r"(/\S+) \(", run("ldd", *programs)))
+    run("cp", "--parents", "--dereference", *programs, *libraries, tree)

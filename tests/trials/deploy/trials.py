@@ -13,7 +13,13 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from address import WithStandIn, services_at_one_address, swarm_at_one_address, swarm_without_its_broker
+from address import (
+    WithStandIn,
+    leaving_own_broker,
+    services_at_one_address,
+    swarm_at_one_address,
+    swarm_without_its_broker,
+)
 from engines import run, until
 from interrupted import interrupted_updates
 from logins import LAPTOP, NAMES, PASSWORD, Booted, Site, WithDocker, boards
@@ -257,6 +263,10 @@ def address_services(site: Site, release: Release) -> None:
 def address_swarm(site: Site, release: Release) -> None:
     user, guest = (User(site, name, release.environment) for name in ("laptop", "second"))
     swarm_at_one_address(user, guest, release.files)
+
+
+def own_broker(site: Site, release: Release) -> None:
+    leaving_own_broker(User(site, "laptop", release.environment), release.files)
 
 
 def lost_broker(site: Site, release: Release) -> None:
@@ -539,6 +549,7 @@ TRIALS = {
     "classes": (classes, WithDocker),
     "address-services": (address_services, Booted),
     "address-swarm": (address_swarm, WithStandIn),
+    "own-broker": (own_broker, Booted),
     "lost-broker": (lost_broker, WithStandIn),
     "replicas": (replicas, WithDocker),
     "interrupted": (interrupted, Booted),
