@@ -431,6 +431,28 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
 }
 
 #[test]
+fn a_timer_leaves_the_snapshots_of_other_nodes_alone() {
+    let directory = scratch("snapshots");
+    let foreign = directory.path().join("fogfun-2020-01-01T00:00:00.000Z-0000000000000001.snapshot");
+    std::fs::write(&foreign, "the oldest snapshot, but of another node").unwrap();
+    let own = || snapshots(directory.path()).into_iter().find(|path| *path != foreign);
+
+    let arguments = ["--snapshots", directory.path().to_str().unwrap(), "--every", "100ms", "--keep", "1"];
+    let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &arguments);
+    node.start();
+    let mut first = None;
+    wait_until("the node has a snapshot", WAIT_MAX, || {
+        first = own();
+        first.is_some()
+    });
+
+    set(&node, "new");
+    wait_until("the node removes its first snapshot", WAIT_MAX, || own() != first);
+    node.stop();
+    assert!(foreign.exists());
+}
+
+#[test]
 fn an_interval_without_a_unit_is_accepted_with_a_warning() {
     for (interval, is_warned_of) in [("600", true), ("600ms", false)] {
         let directory = scratch("snapshots");
