@@ -195,15 +195,9 @@ fn every_key_means_what_it_says() {
     assert_eq!(
         egress.role,
         Role::Egress(EgressConfig {
-            keyed_topics: Vec::new(),
             topic: TopicTemplate::parse("alarm/{caller.id}").ok(),
-            qos: Qos::AtMostOnce,
             retain: true,
-            format: PayloadFormat::Text,
-            home_assistant: Vec::new(),
-            give_up_after: None,
-            source_topic: None,
-            spacing: Duration::ZERO
+            ..EgressConfig::new(Qos::AtMostOnce, PayloadFormat::Text)
         })
     );
 }

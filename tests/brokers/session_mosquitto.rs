@@ -190,12 +190,9 @@ impl Relay {
                     SessionOutput::Publish(publish) => {
                         self.message += 1;
                         let record = OutboxRecord {
-                            topic: "out/x".into(),
-                            payload: publish.payload.into(),
-                            qos: Qos::ExactlyOnce,
-                            retain: false,
                             message_id: MessageId::from_text(&self.message.to_string()).unwrap(),
                             properties: vec![("response-topic".into(), "answers".into())],
+                            ..OutboxRecord::new("out/x", &publish.payload, Qos::ExactlyOnce)
                         };
                         self.sessions[1].send(record);
                     }
@@ -293,17 +290,7 @@ fn relay(protocol: Protocol) {
         message_id: None,
     };
     let ingress = Role::Ingress { subscriptions: vec![subscription] };
-    let egress = Role::Egress(EgressConfig {
-        keyed_topics: Vec::new(),
-        topic: None,
-        qos: Qos::ExactlyOnce,
-        retain: false,
-        format: PayloadFormat::Raw,
-        home_assistant: Vec::new(),
-        give_up_after: None,
-        source_topic: None,
-        spacing: Duration::ZERO,
-    });
+    let egress = Role::Egress(EgressConfig::new(Qos::ExactlyOnce, PayloadFormat::Raw));
     let mut relay = Relay {
         started: Clock::now(),
         port: mosquitto.port,

@@ -629,17 +629,7 @@ mod tests {
             packet_bytes_max: 1000,
             shared: None,
             is_at_hub: false,
-            role: Role::Egress(EgressConfig {
-                keyed_topics: Vec::new(),
-                topic: None,
-                qos: Qos::ExactlyOnce,
-                retain: false,
-                format: PayloadFormat::Raw,
-                home_assistant: Vec::new(),
-                give_up_after: None,
-                source_topic: None,
-                spacing: Duration::ZERO,
-            }),
+            role: Role::Egress(EgressConfig::new(Qos::ExactlyOnce, PayloadFormat::Raw)),
         }
     }
 

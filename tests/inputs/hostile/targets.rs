@@ -27,8 +27,7 @@ use fogfun::host::node::snapshot::IncomingSnapshot;
 use fogfun::kafka::batch::{FetchedRecords, seal};
 use fogfun::module::{Application, BoardProfile, Specification};
 use fogfun::mqtt::client::session::{
-    ConnectionNumber, ConnectorInput, MessageId, OutboxRecord, RecoveredSession, Session, SessionOutput,
-    SessionStart,
+    ConnectionNumber, ConnectorInput, OutboxRecord, RecoveredSession, Session, SessionOutput, SessionStart,
 };
 use fogfun::mqtt::config::{Qos, Role, SessionConfig};
 use fogfun::remote::call::CallOutcome;
@@ -315,15 +314,7 @@ impl Broker {
 
     fn publish_some(&mut self) {
         for number in 0..if self.is_ingress { 0 } else { 3 } {
-            let record = OutboxRecord {
-                topic: format!("out/{number}").into(),
-                payload: Bytes::from_static(b"payload").into(),
-                qos: Qos::ExactlyOnce,
-                retain: false,
-                message_id: MessageId::NONE,
-                properties: Vec::new(),
-            };
-            self.session.send(record);
+            self.session.send(OutboxRecord::new(&format!("out/{number}"), b"payload", Qos::ExactlyOnce));
         }
         self.drain();
         self.commit();
