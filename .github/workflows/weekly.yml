@@ -28,7 +28,7 @@ jobs:
           - power damage clocks elections growth
           - simulator
           - brokers clouds slow-link
-          - kafka guide-kafka http-egress
+          - kafka guide-kafka http-egress database
           - guide-serverless guide-machines spreadsheets
           - listener crowd paho sites web-socket
           - hostile fuzzers mistakes
