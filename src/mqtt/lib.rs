@@ -8,6 +8,7 @@
 //! | [`web_socket`] | the handshake and the frames of WebSocket, for both sides |
 //! | [`connector`] | an ingress or egress, which joins its worker to a session or to the listener |
 //! | [`config`], [`topic`] | the settings from `module.yaml`, and their topic patterns |
+//! | [`near_miss`] | whether a topic is a misspelling of a topic pattern |
 //! | [`publish`] | the records that leave an egress and reach an ingress |
 //! | [`mod@format`], [`record`], [`home_assistant`] | the conversions between values and PUBLISH packets |
 
@@ -24,6 +25,7 @@ pub mod fake_broker;
 pub mod format;
 pub mod home_assistant;
 pub mod listener;
+pub mod near_miss;
 pub mod publish;
 pub mod record;
 pub mod routes;

@@ -20,6 +20,10 @@ use super::records::pool::RecordPool;
 use super::records::publish_order::PublishArrivalOrder;
 use super::records::retained_in_memory::RetainedInMemory;
 
+/// How long `status` prefers a misspelt topic to later topics that reached no receiver. It is long enough to
+/// trigger a device and then look, and it ends so that a corrected mistake does not hide the next one.
+const NEAR_MISS_HOLD_TIME: Duration = Duration::from_secs(600);
+
 pub(super) struct ListenerContext<'a> {
     pub(super) now: Instant,
     pub(super) worker: &'a mut dyn RecordExchangeApi,
@@ -39,6 +43,8 @@ pub(super) struct ListenerState {
     /// The counters and recent problems for `status`. Its other fields are filled in only when `status` is
     /// requested.
     pub(super) status: ListenerStatus,
+    /// Until when only a misspelt topic replaces `status.unrouted_topic`.
+    near_miss_until: Option<Instant>,
     /// Counts the records that clients have published, and the records and clients that the listener has
     /// refused.
     pub(super) outcomes: RecentOutcomes,
@@ -65,18 +71,24 @@ impl ListenerState {
         Self { config, ..Self::default() }
     }
 
-    /// Counts a client's record that has reached no ingress and no subscriber.
-    pub(super) fn count_unrouted(&mut self, topic: &str) {
-        self.status.unrouted += 1;
-        topic.clone_into(&mut self.status.unrouted_topic);
-    }
-
     pub(super) fn allows(&self, session: ClientIdentity<'_>, action: TopicAction, topic: &str) -> bool {
         self.access.as_ref().is_none_or(|access| access.allows(session, action, topic))
     }
 }
 
 impl ListenerContext<'_> {
+    /// Counts a client's record that has reached no ingress and no subscriber. `meant_pattern` is the
+    /// ingress topic of which `topic` is a misspelling, if there is one.
+    pub(super) fn count_unrouted(&mut self, topic: &str, meant_pattern: Option<&str>) {
+        self.state.status.unrouted += 1;
+        if meant_pattern.is_some() {
+            self.state.near_miss_until = Some(self.now + NEAR_MISS_HOLD_TIME);
+        } else if self.state.near_miss_until.is_some_and(|until| self.now < until) {
+            return;
+        }
+        topic.clone_into(&mut self.state.status.unrouted_topic);
+    }
+
     /// Returns the epoch whose commit makes all changes so far durable, and marks it as awaited so that this
     /// commit is not postponed.
     pub(super) fn awaited(&mut self) -> Epoch {

@@ -21,6 +21,7 @@ use crate::listener::context::ListenerContext;
 use crate::listener::records::record::{ForwardReason, Record, RecordFields};
 use crate::listener::retained;
 use crate::listener::storage_format::{DISPATCHER, StoredFilter, filter_key, roster_prefix, session_prefix};
+use crate::near_miss::is_near_miss;
 use crate::routes;
 
 #[derive(Default)]
@@ -167,9 +168,19 @@ impl SubscribedConnectors {
         self.closed.is_empty()
     }
 
+    /// Returns the ingress topic of which `topic` is probably a misspelling.
+    pub(crate) fn meant_pattern(&self, topic: &str) -> Option<&str> {
+        let all = self.ingresses.iter().flat_map(|(_, config)| config.subscriptions());
+        all.map(|subscription| subscription.pattern.text.as_str()).find(|text| is_near_miss(text, topic))
+    }
+
     /// Returns the ingress topic that differs from `topic` in the fewest levels, as a hint for `status`. Of
     /// several, it prefers one whose differing levels are spelt similarly.
     pub(crate) fn nearest(&self, topic: &str) -> Option<&str> {
+        if let Some(meant) = self.meant_pattern(topic) {
+            return Some(meant);
+        }
+
         let distance = |it: &&Subscription| {
             let own = it.pattern.filter.split('/');
             let other = topic.split('/');

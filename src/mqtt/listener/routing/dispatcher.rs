@@ -296,7 +296,7 @@ impl Dispatcher {
             FanOutProgress::Done(code::SUCCESS)
         } else {
             if fields.origin.is_some() {
-                context.state.count_unrouted(fields.topic);
+                context.count_unrouted(fields.topic, self.connectors.meant_pattern(fields.topic));
             }
             FanOutProgress::Done(code::NO_SUBSCRIBERS)
         };

@@ -43,7 +43,8 @@ impl Server {
         } else if !is_allowed {
             code::NOT_AUTHORIZED
         } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
-            context.state.count_unrouted(record.fields().topic);
+            let topic = record.fields().topic;
+            context.count_unrouted(topic, self.dispatcher.connectors.meant_pattern(topic));
             code::TOPIC_INVALID
         } else {
             self.note_publisher(session_number, record, context);

@@ -69,10 +69,23 @@ fn a_new_connection_inherits_no_acknowledgements() {
 #[test]
 fn the_nearest_topic_is_the_one_that_was_misspelt() {
     let mut rig = Rig::new();
-    for (topic, nearest) in [("numbr/a", "number/{id}"), ("im/a", "in/{id}"), ("number/a/b", "number/{id}")] {
+    for (topic, nearest) in [("number/a/b", "number/{id}"), ("im/a", "in/{id}"), ("numbr/a", "number/{id}")] {
         rig.publish(topic, "1", 0);
         assert_eq!(rig.status().nearest_topic.as_deref(), Some(nearest));
     }
+}
+
+#[test]
+fn an_unrelated_topic_replaces_a_misspelt_one_only_after_ten_minutes() {
+    let mut rig = Rig::new();
+    rig.publish("numbr/a", "1", 0);
+    rig.publish("tele/plug/STATE", "1", 0);
+    let status = rig.status();
+    assert_eq!((status.unrouted, &*status.unrouted_topic), (2, "`numbr/a`"));
+
+    rig.wait(601_000);
+    rig.publish("tele/plug/STATE", "1", 0);
+    assert_eq!(rig.status().unrouted_topic, "`tele/plug/STATE`");
 }
 
 #[test]
