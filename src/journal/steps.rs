@@ -59,10 +59,14 @@ impl StepsBuilder {
             let [before, after] = [before, after].map(|state| self.value_of(name, state.as_ref()));
             let bucket_ms = self.bucket_ms;
             let Some(state) = self.state(name) else { continue };
+            let precedes_unrecorded_switch = state.began_without_change() && state.earlier != after;
             if state.steps.points.is_empty() {
                 state.steps.points.push(Step { unix_ms: newest_ms, value: after.clone() });
             }
             state.add(Step { unix_ms, value: after }, bucket_ms);
+            if precedes_unrecorded_switch {
+                state.mark_last_seen();
+            }
             state.earlier = before;
             added.push(name);
         }
@@ -98,6 +102,20 @@ impl StepsBuilder {
 }
 
 impl SteppedState {
+    /// Whether the oldest write so far found the value that it wrote.
+    fn began_without_change(&self) -> bool {
+        self.steps.points.last().is_some_and(|oldest| oldest.value == self.earlier)
+    }
+
+    /// Repeats the oldest point, so that it keeps its time when older writes of its value follow. A repeated
+    /// value tells the reader that the switch happened at some time between this point and the next.
+    fn mark_last_seen(&mut self) {
+        let points = &mut self.steps.points;
+        if points.len() < POINTS_MAX {
+            points.extend(points.last().cloned());
+        }
+    }
+
     /// Adds an older point. The first point stays as it is, because it marks the end of the chart.
     fn add(&mut self, step: Step, bucket_ms: u64) {
         let points = &mut self.steps.points;
@@ -107,7 +125,7 @@ impl SteppedState {
 
         let switches = &mut points[1..];
         let is_in_bucket = |point: &&Step| point.unix_ms / bucket_ms == step.unix_ms / bucket_ms;
-        let is_bucket_full = switches.iter().rev().take_while(is_in_bucket).count() == POINTS_PER_BUCKET;
+        let is_bucket_full = switches.iter().rev().take_while(is_in_bucket).count() >= POINTS_PER_BUCKET;
         match switches.last_mut() {
             Some(last) if last.value == step.value || is_bucket_full => *last = step,
             _ => points.push(step),

@@ -115,6 +115,14 @@ fn steps_span_all_calls_and_begin_with_the_default() {
 }
 
 #[test]
+fn a_switch_in_a_gap_lies_between_the_calls_around_it() {
+    let before_gap = relay(5, |second| second >= 3);
+    let after_gap = [writes(8, Some("false"), &["false"]), writes(9, Some("false"), &["false"])].concat();
+    let points = steps([before_gap, gap(6), after_gap].concat(), 10);
+    assert_eq!(points, [(1, false), (3, true), (5, true), (8, false), (9, false)]);
+}
+
+#[test]
 fn the_steps_of_a_flapping_relay_are_bounded_and_cover_the_span() {
     let points = steps(relay(10_000, |second| second % 2 == 0), 10_000);
     assert!((400..=610).contains(&points.len()), "{}", points.len());
