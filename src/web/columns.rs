@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use fogfun_advice::table::default_of;
 use fogfun_advice::value::shown;
 use fogfun_core::admin::IdEntry;
-use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::objects::{Declarations, Field, Kind};
 use fogfun_module::Application;
 use fogfun_mqtt::config::{DiscoveryEntity, Role};
 use serde_json::{Value, json};
 
 use super::cells;
+use super::choices::choices_of;
 
 /// The units of the entities of Home Assistant, by the topic of their egress. A topic whose entities have
 /// different units has `None`.
@@ -66,17 +67,34 @@ pub(super) fn field(field: &Field, units: &UnitsByTopic) -> Value {
 
 /// Whether the row of an id shows `text`, in upper or lower case. A number also matches without its commas.
 /// The row of an object has its fields, and none of the states that its class keeps for itself.
-pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &UnitsByTopic, text: &str) -> bool {
+pub fn shows(entry: &IdEntry, declared: &Declarations, units: &UnitsByTopic, text: &str) -> bool {
     let text = text.to_lowercase();
     let is_in = |shown: &str| shown.to_lowercase().contains(&text);
     let is_in_cell = |cell: String| is_in(&cell) || is_in(&cell.replace(',', ""));
     if is_in(&entry.id) || entry.trouble.as_deref().is_some_and(is_in) {
         return true;
     }
-    match class {
-        Some(class) => class.fields.iter().filter_map(|field| cell_of(field, entry, units)).any(is_in_cell),
+    let text_of = |field| member_name(field, entry, declared).or_else(|| cell_of(field, entry, units));
+    match declared.objects.get(&entry.function_type) {
+        Some(class) => class.fields.iter().filter_map(text_of).any(is_in_cell),
         None => entry.states.iter().map(cells::format_state).any(is_in_cell),
     }
+}
+
+/// Returns the name of an enum's member, which the page shows instead of the cell.
+fn member_name(field: &Field, entry: &IdEntry, declared: &Declarations) -> Option<String> {
+    if !matches!(field.kind, Kind::Enum) {
+        return None;
+    }
+
+    let value = match entry.states.iter().find(|state| state.name == field.state) {
+        Some(state) => shown(&state.value),
+        None => shown(&default_of(field)?),
+    };
+    let plain = value.get("json").unwrap_or(&value["text"]);
+    let choices = choices_of(declared, &entry.function_type, field)?;
+    let member = choices.iter().find(|choice| choice["value"] == *plain && !plain.is_null())?;
+    member["label"].as_str().map(str::to_owned)
 }
 
 /// Returns the cell of a field with its unit; `None` if it is empty.
@@ -94,6 +112,10 @@ fn cell_of(field: &Field, entry: &IdEntry, units: &UnitsByTopic) -> Option<Strin
 
 #[cfg(test)]
 mod tests {
+    use fogfun_core::admin::AdminValue;
+    use fogfun_core::admin::objects::Class;
+    use fogfun_core::value::json::JSON_TYPENAME;
+
     use super::*;
 
     fn unit(discoveries: &[Value]) -> Option<String> {
@@ -104,6 +126,23 @@ mod tests {
         let mut units = UnitsByTopic::default();
         units.add("out/{caller.id}", &discoveries.iter().map(entity).collect::<Vec<_>>());
         units.unit_for(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)
+    }
+
+    #[test]
+    fn an_enum_is_found_by_the_name_of_its_member() {
+        let modes = json!(["enum", ["ECO", 1], ["COMFORT", 2]]);
+        let classes = json!({ "a/f": { "fields": { "mode": { "type": modes } } } });
+        let typename = JSON_TYPENAME.to_owned();
+        let field = Field { state: "mode".into(), typename, kind: Kind::Enum, ..Field::default() };
+        let objects = [("a/f".to_owned(), Class { fields: vec![field], ..Class::default() })].into();
+        let declared = Declarations { classes, objects, ..Declarations::default() };
+
+        let state = json!({ "name": "mode", "value": AdminValue::new(JSON_TYPENAME, b"2") });
+        let entry = json!({ "key": "", "function_type": "a/f", "id": "x", "states": [state] });
+        let entry: IdEntry = serde_json::from_value(entry).unwrap();
+        let finds = |text| shows(&entry, &declared, &UnitsByTopic::default(), text);
+        assert!(finds("comfort"));
+        assert!(!finds("eco"));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use fogfun_core::admin::Histogram;
 use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, HTTP_NAME, INGRESS_PREFIX};
 use fogfun_core::admin::wording::with_data;
 use fogfun_core::admin::{ListenerStatus, Status, TimerEntry};
+use fogfun_mqtt::near_miss::is_near_miss;
 use serde_json::{Value, json};
 
 use super::CurrentTime;
@@ -125,6 +126,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "timers": next_timers(status, *clock),
         "schedules": status.schedules().collect::<Vec<_>>(),
         "listener": status.listener().map(without_sites),
+        "meant_topic": status.listener().and_then(meant_topic),
         "sites": sites::summarise(status).map(|sites| sites::summary(&sites)),
         "timers_count": status.sum(|worker| worker.messages_delayed),
         "waiting_count": status.sum(|worker| worker.messages_waiting),
@@ -160,6 +162,12 @@ fn without_sites(listener: &ListenerStatus) -> ListenerStatus {
     listener.declared.retain(|session| !session.is_site);
     listener.sites = None;
     listener
+}
+
+/// Returns the ingress topic that is nearest to the unrouted one, but only if that looks like a misspelling.
+fn meant_topic(listener: &ListenerStatus) -> Option<&str> {
+    let unrouted = listener.unrouted_topic.trim_matches('`');
+    listener.nearest_topic.as_deref().filter(|nearest| is_near_miss(nearest, unrouted))
 }
 
 /// Messages that came in and went out since the start.
@@ -218,6 +226,18 @@ mod tests {
             ..WorkerStatus::default()
         };
         json!({ "node": { "version": "1" }, "workers": [worker, worker] }).into()
+    }
+
+    #[test]
+    fn only_a_topic_that_is_really_near_is_suggested() {
+        for (unrouted, meant) in [("`room/a/motion`", Some("room/{id}/motoin")), ("`tele/a/STATE`", None)] {
+            let listener = ListenerStatus {
+                unrouted_topic: unrouted.to_owned(),
+                nearest_topic: Some("room/{id}/motoin".to_owned()),
+                ..ListenerStatus::default()
+            };
+            assert_eq!(meant_topic(&listener), meant);
+        }
     }
 
     fn now_json(status: &Status, history: &MessageCountHistory) -> Value {

@@ -91,7 +91,7 @@ async function findsTheSwitch(page, address) {
 
 async function findsWhatTheListenerHas(page, address) {
     await page.goto(address);
-    await sees(page, "the last on zigbee2mqt/hall. The most similar topic of a function is zigbee2mqtt/{id}.");
+    await sees(page, "such as on zigbee2mqt/hall. The most similar topic of a function is zigbee2mqtt/{id}.");
     await sees(page, "1 dead letter");
     assert.doesNotMatch(await page.locator("main").textContent(), /set aside|\bids?\b(?!})/);
     await inspect(page, "now");

@@ -553,6 +553,98 @@ promise("a field's last change has its cause, and says what may have followed it
     await sees(page, "No change of tariff is recorded since");
 });
 
+/** Makes the mock find a field's last change in its journal, and describe `fields` as the meter's class. */
+function recordChanges(board, fields) {
+    const ofClass = { fields: fields.map((field) => ({ state: field.name, ...field })), topics: [] };
+    board.classes["home/meter"] = ofClass;
+    const why = board.why.bind(board);
+    board.why = (type, id, query) => {
+        const answer = { ...why(type, id, query), class: ofClass };
+        const isWanted = ({ changes }) => changes.some(({ name }) => name === query.last_change);
+        return query.last_change ? { ...answer, calls: answer.calls.filter(isWanted).slice(0, 1) } : answer;
+    };
+}
+const writing = (name, was, now) => ({ ...reading(0, 1), at_ms: Date.now(), changes: [{ name, was, now }] });
+
+for (const view of ["ids", "why"]) {
+    promise(`an open last change follows the next switch in the view ${view}`, { day: "quiet" }, async ({ board, page, open }) => {
+        recordChanges(board, [{ name: "watts", default: of(0) }]);
+        board.journal = [{ ...writing("watts", of(4), of(5)), at_ms: NIGHT }];
+        await open(`#${view}/home/meter/house`);
+        await page.getByRole("button", { name: "watts", exact: true }).click();
+        await page.locator(".history", { hasText: "watts 4 → 5" }).waitFor();
+        board.journal.unshift(writing("watts", of(5), of(6)));
+        await page.locator(".history", { hasText: "watts 5 → 6" }).waitFor();
+    });
+}
+
+promise("a first write of the default is not called a change", { day: "quiet" }, async ({ board, page, open }) => {
+    recordChanges(board, [{ name: "frost", default: of(false) }, { name: "power", default: of(false) }]);
+    board.journal = [writing("frost", null, of(false)), writing("power", null, of(true))];
+    await open("#ids/home/meter/house");
+    await page.getByRole("button", { name: "frost", exact: true }).click();
+    await sees(page, "First set at");
+    await page.getByRole("button", { name: "power", exact: true }).click();
+    await sees(page, "Last changed at");
+});
+
+promise("an enum with numbers has its name in the table and the calls", { day: "quiet" }, async ({ board, page, open }) => {
+    recordChanges(board, [{ name: "mode", kind: "Enum", choices: [{ label: "ECO", value: 1 }, { label: "COMFORT", value: 2 }] }]);
+    board.ids.get("home/meter/house").states.set("mode", of(2));
+    board.journal = [writing("mode", of(1), of(2))];
+    await open("#ids/home/meter");
+    await page.getByRole("cell", { name: "COMFORT" }).waitFor();
+    await open("#ids/home/meter/house");
+    await page.locator(".recent", { hasText: "modeCOMFORT" }).waitFor();
+    await open("#why/home/meter/house");
+    await page.locator(".call > summary", { hasText: "mode ECO → COMFORT" }).waitFor();
+});
+
+promise("one click skips idle calls up to a gap or a call with an effect", { day: "quiet" }, async ({ board, page, open }) => {
+    board.journal = Array.from({ length: 600 }, (_, i) => ({ ...reading(-i, i), ...i !== 420 && { changes: [] } }));
+    board.gaps = [{ from_ms: NIGHT - 170.8 * 60_000, to_ms: NIGHT - 170.2 * 60_000, cause: "a crash" }];
+    await openWhole(page, open, "#why/home/meter/house");
+    await page.getByRole("button", { name: "Show earlier" }).click();
+    await sees(page, "a crash");
+    await sees(page, "Skipped 100 calls without any effect.");
+    await page.getByRole("button", { name: "Show earlier" }).click();
+    await sees(page, "watts 420");
+    await sees(page, "Skipped 200 calls without any effect.");
+    assert.equal((await press(page, "Show newer"))[0], "150");
+});
+
+promise("a message shows its number as it was sent", { day: "quiet" }, async ({ board, page, open }) => {
+    board.journal = [{ ...reading(0, 40.0002), method: "reading" }];
+    await open("#why/home/meter/house");
+    await sees(page, "reading(40.0002)");
+});
+
+promise("a long retained value has a limited height, and a binary one is marked", { viewport: PHONE }, async ({ page, open }) => {
+    const retained = [{ topic: "big", value: textOf("x".repeat(1024)) }, { topic: "bin", value: { type: "fogfun.types/bytes", bytes: "/wAB" } }];
+    await page.route("**/retained?*", (route) => route.fulfill({ json: { retained, next: null, has_values: true } }));
+    await open("#retained");
+    await sees(page, "base64: /wAB");
+    assert.ok((await page.locator(".listed tr").first().boundingBox()).height < PHONE.height / 4);
+});
+
+promise("the note on a topic without a receiver suggests only a near one", {}, async ({ board, page, open }) => {
+    board.listener = { connected: 0, clients: [], unrouted: 2, unrouted_topic: "`tele/plug/STATE`", nearest_topic: "boiler/{id}/temp" };
+    await open();
+    await sees(page, "such as on tele/plug/STATE.");
+    assert.equal(await page.getByText("most similar").count(), 0);
+    const now = board.now.bind(board);
+    board.now = () => ({ ...now(), meant_topic: "tele/{id}/state" });
+    await sees(page, "The most similar topic of a function is tele/{id}/state.");
+});
+
+promise("a switch that is not recorded has no exact time", { timezoneId: "Europe/Berlin" }, async ({ board, page, open }) => {
+    const why = board.why.bind(board);
+    const points = [true, true, false, false].map((value, minute) => [NIGHT + minute * 60_000, value]);
+    board.why = (...request) => ({ ...why(...request), series: [], steps: [{ name: "power", points }] });
+    await open("#why/home/meter/house");
+    await page.getByRole("img", { name: /^power: no since a time between .*02:01:00 and .*02:02:00$/ }).waitFor();
+});
+
 promise("a bool is drawn as steps", {}, async ({ board, page, open }) => {
     const why = board.why.bind(board);
     const points = [[NIGHT, false], [NIGHT + 250, true], [NIGHT + 1000, true]];

@@ -13,6 +13,8 @@ export class Refused extends Error {
     }
 }
 
+export const explain = (error) => (error.status ? error.message : "The board does not answer. Try again later.");
+
 /**
  * Returns the parsed answer: `get("ids", { find: "kitchen" }, signal)`. Throws `Refused` for an error
  * response, and another error if there is no response.

@@ -2,7 +2,7 @@
 
 import { get, pathOf } from "./api.js";
 import { h } from "./dom.js";
-import { differences, inFull, inWords } from "./values.js";
+import { choicesOf, differences, inFull, inWords, labelled } from "./values.js";
 import { exactly, nameOf, now, number, say, senderOf, way } from "./words.js";
 
 const CALLS_MAX = 5;
@@ -21,17 +21,17 @@ export async function ask({ type, id }, lastMs, signal) {
     known = { path, askedMs, calls };
 }
 
-export function show({ type, id }) {
+export function show({ type, id }, ofClass) {
     if (known?.path !== `why/${pathOf(type, id)}`) return null;
-    const rows = known.calls.map((call) => ({ call, element: row(call) }));
+    const rows = known.calls.map((call) => ({ call, element: row(call, ofClass) }));
     return [h("h3", "Last calls"), rows.length ? foldIdle(rows) : h("p.state", "None")];
 }
 
-function row(call) {
+function row(call, ofClass) {
     const { at_ms: at, from, changes, failed, refused, skipped } = call;
     const problem = failed ?? refused ?? skipped;
     const outcome = problem == null
-        ? changedParts(changes).slice(0, CHANGES_MAX).map(([name, , word]) => h("span", h("i", name), word ?? "cleared"))
+        ? changedParts(changes, ofClass).slice(0, CHANGES_MAX).map(([name, , word]) => h("span", h("i", name), word ?? "cleared"))
         : h("span.need", failed == null ? "Not handled: " : "Failed: ", say(problem));
     return h("div.state.recent",
         h("time.soft", exactly(at)),
@@ -39,7 +39,7 @@ function row(call) {
 }
 
 /** Whether a call has succeeded without any effect. */
-const isIdle = (call) => call != null
+export const isIdle = (call) => call != null
     && (call.failed ?? call.refused ?? call.skipped ?? call.unread) == null
     && !call.sent.length && !call.cancelled?.length && !call.left_out
     && call.changes.every((change) => change.is_unchanged);
@@ -64,8 +64,11 @@ export const received = ({ method, message }) => (method ? `${method}(${inWords(
 export const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : name);
 
 /** Lists what these writes have changed, as `[name, was, now]`. */
-export const changedParts = (changes) =>
-    changes.flatMap((change) => differences(change).map(([part, was, after]) => [part || placeOf(change), was, after]));
+export const changedParts = (changes, ofClass) => changes.flatMap((change) => {
+    const named = (value) => value && labelled(value, choicesOf(ofClass, change.name));
+    return differences({ ...change, was: named(change.was), now: named(change.now) })
+        .map(([part, was, after]) => [part || placeOf(change), was, after]);
+});
 
 export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " ",
     after == null ? "cleared" : [was != null && `${was} → `, h("strong", after)]);

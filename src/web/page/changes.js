@@ -1,17 +1,17 @@
 // The last recorded change of one state, with its cause. The node may read its whole journal for this, so the
-// page asks only after a click.
+// page asks only after a click or a new change.
 
-import { get, pathOf } from "./api.js";
+import { explain, get, pathOf } from "./api.js";
 import { causeRow, changedParts, changeRow } from "./calls.js";
 import { h } from "./dom.js";
-import { explain, SEARCH_MS_MAX } from "./search.js";
-import { inState, labelled } from "./values.js";
-import { ago, exactly, saySentence } from "./words.js";
+import { COMMIT_MS_MAX, SEARCH_MS_MAX } from "./search.js";
+import { inState } from "./values.js";
+import { ago, exactly, now, saySentence } from "./words.js";
 
 /** The most changed parts of a structure that are shown. */
 const PARTS_MAX = 12;
 
-/** The open answer, or null: `{ path, name, running, answer, error }`. */
+/** The open answer, or null: `{ path, name, running, askedMs, answer, error }`. */
 let opened = null;
 
 const pathFor = ({ type, id }) => `why/${pathOf(type, id)}`;
@@ -27,16 +27,33 @@ async function toggle(name, page) {
     const wasOpen = isOpen(name, page);
     close();
     if (!wasOpen) {
-        const asked = { path: pathFor(page), name, running: new AbortController() };
-        opened = asked;
+        opened = { path: pathFor(page), name, running: new AbortController(), askedMs: now() };
         page.draw();
-        try {
-            asked.answer = await get(asked.path, { last_change: name }, asked.running.signal, SEARCH_MS_MAX);
-        } catch (error) {
-            asked.error = explain(error);
-        }
+        await load(opened);
     }
     page.draw();
+}
+
+const search = ({ path, name, running }, since) => get(path, { last_change: name, since }, running.signal, SEARCH_MS_MAX);
+
+async function load(asked) {
+    try {
+        asked.answer = await search(asked);
+    } catch (error) {
+        asked.answer = null;
+        asked.error = explain(error);
+    }
+}
+
+const newestMs = ({ calls, gaps, expired }) => Math.max(calls[0]?.at_ms ?? 0, gaps[0]?.to_ms ?? 0, expired[0]?.at_ms ?? 0);
+
+/** Loads the open answer again if the end of the journal has a newer one. */
+export async function ask() {
+    const asked = opened;
+    if (!asked?.answer) return;
+    const beginMs = now();
+    if (newestMs(await search(asked, asked.askedMs - COMMIT_MS_MAX)) > newestMs(asked.answer)) await load(asked);
+    asked.askedMs = beginMs;
 }
 
 /** A field's name, as a button that opens its last change. */
@@ -47,10 +64,10 @@ export const button = ({ name, label = name }, page) => h("button.plain.field", 
 }, label);
 
 /** The answer for a field, if it is open. */
-export function show({ name, label = name, choices }, page) {
-    if (!isOpen(name, page)) return null;
+export function show(field, page) {
+    if (!isOpen(field.name, page)) return null;
     const { answer, error } = opened;
-    return h("div.history", { role: "status" }, answer ? told({ label, choices }, answer) : error ?? "Searching …");
+    return h("div.history", { role: "status" }, answer ? told(field, answer) : error ?? "Searching …");
 }
 
 function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }) {
@@ -59,19 +76,18 @@ function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }
         expiry && h("p", `It expired at ${exactly(expiry.at_ms)}. It was ${inState(expiry.was)}.`),
         call
             ? changeOf(field, call)
-            : h("p", since == null ? "This board has no journal." : `No change of ${field.label} is recorded since ${exactly(since)}.`),
+            : h("p", since == null ? "This board has no journal." : `No change of ${field.label ?? field.name} is recorded since ${exactly(since)}.`),
         gap && h("p.need", `It may have changed in a gap of the journal, from ${exactly(gap.from_ms)} to ${exactly(gap.to_ms)}: `, saySentence(gap.cause)),
     ];
 }
 
-function changeOf({ label, choices }, call) {
-    const named = (value) => value && labelled(value, choices);
-    const changes = call.changes.filter((change) => change.name === opened.name && !change.is_unchanged)
-        .map(({ key, was, now }) => ({ name: label, key, was: named(was), now: named(now) }));
+function changeOf({ name, label = name, choices, default: initial }, call) {
+    const changes = call.changes.filter((change) => change.name === name && !change.is_unchanged);
+    const isFirst = initial && changes.some((change) => !change.was && change.now?.text === initial.text);
     return [
-        h("p", h("strong", `Last changed at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
+        h("p", h("strong", `${isFirst ? "First set" : "Last changed"} at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
         changes.length
-            ? changedParts(changes).slice(0, PARTS_MAX).map(changeRow)
+            ? changedParts(changes.map((change) => ({ ...change, name: label })), { fields: [{ state: label, choices }] }).slice(0, PARTS_MAX).map(changeRow)
             : h("p.soft", "The call wrote too many states to show this one."),
         h("div.causes.small", h("span.soft", "Caused by"), h("ol", [call, ...call.causes].map(causeRow))),
     ];

@@ -15,6 +15,15 @@ export const h = (name, ...rest) => fill((tag) => document.createElement(tag), n
 /** Like `h`, but creates an SVG element. */
 export const svg = (name, ...rest) => fill((tag) => document.createElementNS("http://www.w3.org/2000/svg", tag), name, rest);
 
+export const find = (selector) => document.querySelector(selector);
+
+export const searchField = (key, label, value, oninput, ...more) => h("div.find", { key, role: "search" },
+    h("input", { id: "find", type: "search", placeholder: label, "aria-label": label, value, autocomplete: "off", spellcheck: "false", oninput }),
+    more);
+
+export const select = (label, value, onchange, options) =>
+    h("select", { "aria-label": label, value, onchange }, options.map(([key, text]) => h("option", { value: key }, text)));
+
 function fill(create, name, rest) {
     const hasAttributes = rest[0] && Object.getPrototypeOf(rest[0]) === Object.prototype;
     const [attributes, children] = hasAttributes ? [rest[0], rest.slice(1)] : [{}, rest];

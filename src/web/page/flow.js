@@ -4,7 +4,7 @@
 // Places stand in columns, and arrows bend only in the gaps between columns, so no arrow crosses a place's
 // text. Where that does not fit, as on a phone, the places stand below each other as a tree.
 
-import { h, svg } from "./dom.js";
+import { find, h, svg } from "./dom.js";
 import { FUNCTION_COLUMNS_MAX, isClear, layout } from "./layout.js";
 import { byTopics, countsDeadLetters } from "./topics.js";
 import { asDeadLetters, nounOf, number, typeName, way } from "./words.js";
@@ -33,7 +33,7 @@ export function flow(ofNode, page) {
     const wires = everywhere
         .filter(({ from, to }) => from !== to && byKey.has(from) && byKey.has(to))
         .map((wire) => ({ ...wire, isBroken: byKey.get(wire.from).fails }));
-    const width = document.querySelector("main").clientWidth;
+    const width = find("main").clientWidth;
     const columnsMax = width < WIDTH_MIN ? 0 : Math.floor((width + GAP_MIN) / (COLUMN_MIN + GAP_MIN));
     const of = JSON.stringify([columnsMax, places.map(({ key }) => key), wires.map(({ from, to }) => [from, to])]);
     if (drawn.of !== of) drawn = { of, ...arrange(places, wires, columnsMax) };

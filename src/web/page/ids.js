@@ -2,12 +2,12 @@
 // the selected id beside it.
 
 import { get } from "./api.js";
-import { h } from "./dom.js";
+import { find, h, searchField, select } from "./dom.js";
 import * as one from "./one.js";
 import { testMessage } from "./send.js";
 import * as table from "./table.js";
 import { pairs } from "./values.js";
-import { ago, asDeadLetters, many, nounOf, now, number, prefixOf, quoted, saySentence, sentence, typeName, way } from "./words.js";
+import { lacking, many, nounOf, now, number, prefixOf, quoted, sentence, typeName, way } from "./words.js";
 
 const ROWS = 50;
 /** The most ids that the API returns at once. Beyond that, the user must narrow the search. */
@@ -64,7 +64,7 @@ export default {
     },
     show: (page) => h(page.id == null ? "div.broad" : "div.broad.chosen",
         h("h1", headline()),
-        list?.lacks && h("p.need", saySentence(sentence(list.lacks))),
+        lacking(list?.lacks),
         isEmpty()
             ? h("p.lead", `An ${nounOf()} appears with its first message. In most modules the id comes from the topic: `,
                 "a message on home/kitchen/temperature is for the id “kitchen”.")
@@ -114,20 +114,15 @@ function headline() {
     return !ids.length || next || ids.length < matches ? count : `${count}, ${lately === ids.length ? "all" : number(lately)} active in the last minute`;
 }
 
-const search = (page) => h("div.find", { key: `find ${replaced}`, role: "search" },
-    h("input", {
-        id: "find", type: "search", placeholder: "Find id or value", "aria-label": "Find id or value",
-        value: query, autocomplete: "off", spellcheck: "false",
-        oninput: (event) => {
-            query = event.target.value;
-            [rows, after] = [ROWS, null];
-            page.ask();
-            remember(page);
-        },
-    }),
-    h("select", { "aria-label": "Function", value: kind ?? "", onchange: (event) => { location.hash = way("ids", event.target.value); } },
-        h("option", { value: "" }, "All functions"),
-        [...new Set([...(list?.types ?? []), kind])].filter(Boolean).map((type) => h("option", { value: type }, typeName(type)))));
+const search = (page) => searchField(`find ${replaced}`, "Find id or value", query,
+    (event) => {
+        query = event.target.value;
+        [rows, after] = [ROWS, null];
+        page.ask();
+        remember(page);
+    },
+    select("Function", kind ?? "", (event) => { location.hash = way("ids", event.target.value); },
+        [...new Set(["", ...(list?.types ?? []), kind ?? ""])].map((type) => [type, typeName(type) || "All functions"])));
 
 function found(page) {
     const { ids, next, matches, classes } = list;
@@ -139,7 +134,7 @@ function found(page) {
     };
     const sort = (chosen) => {
         order = chosen;
-        document.querySelector(".wide").scrollTop = 0;
+        find(".wide").scrollTop = 0;
         page.ask();
         remember(page);
     };
@@ -165,7 +160,7 @@ const row = ({ type, id, last_ms: last, trouble, states }, ofClass, page) => h("
     h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
         h("span.id", h("span.soft", prefixOf({ type, id })), h("strong", h("bdi", id))),
         h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ cell }) => cell) : states).map(summary)),
-        h("span.when.small" + (trouble ? ".need" : ".soft"), asDeadLetters(trouble) || (last ? ago(last) : ""))));
+        table.lastCall("span.when", trouble, last)));
 
 /** Summarises a state: an object by its fields, and any other as its cell. */
 const summary = (state) => {

@@ -1,9 +1,9 @@
 // The Dead letters view: failed messages grouped by reason, to retry or drop singly or as a group.
 
-import { change, get } from "./api.js";
-import { h } from "./dom.js";
+import { change, explain, get } from "./api.js";
+import { find, h } from "./dom.js";
 import { inFull } from "./values.js";
-import { clock, exactly, few, many, nameOf, number, say, saySentence, sentence, typeName, way } from "./words.js";
+import { clock, exactly, few, lacking, many, nameOf, number, say, saySentence, sentence, typeName, way } from "./words.js";
 
 const GROUPS_MAX = 50;
 const LETTERS_MAX = 100;
@@ -36,7 +36,7 @@ export default {
             h("p.lead", count
                 ? "They are kept here and block nothing else. Fix the cause and send them again, or drop them."
                 : "Messages that cannot be handled appear here, with the reason."),
-            lacks && h("p.need", saySentence(sentence(lacks))),
+            lacking(lacks),
             h("div", { role: "status", key: "said" }, said && h("p.said", { tabindex: -1 }, said())),
             h("section", groups.slice(0, GROUPS_MAX).map((group) => show(group, page))),
             groups.length > GROUPS_MAX && h("p.small.soft", `and ${number(groups.length - GROUPS_MAX)} more reasons with fewer messages`),
@@ -72,7 +72,7 @@ function actions(group, page) {
     const ask = () => {
         dropping = key;
         page.draw();
-        document.querySelector(".drop")?.focus();
+        find(".drop")?.focus();
     };
     return h("div.row", { key: "actions" },
         h("button", { onclick: () => act("retry", { group: key }, group, page) }, "Send again"),
@@ -102,7 +102,7 @@ async function read(key, page) {
     const { letters } = await get(`dead-letters/${encodeURIComponent(key)}`, { max: LETTERS_MAX });
     open.set(key, letters);
     page.draw();
-    document.querySelector(".letters[tabindex]")?.focus();
+    find(".letters[tabindex]")?.focus();
 }
 
 async function act(what, selection, group, page) {
@@ -114,10 +114,10 @@ async function act(what, selection, group, page) {
         if (selection.group) open.delete(group.key);
         else open.set(group.key, open.get(group.key)?.filter(({ key }) => key !== selection.letter));
     } catch (error) {
-        said = () => (error.status ? error.message : "The board does not answer. Try again later.");
+        said = () => explain(error);
     }
     await page.ask();
-    document.querySelector(".said")?.focus();
+    find(".said")?.focus();
 }
 
 /** Describes a retry. A message that fails again returns to its group with a later time. */

@@ -1,7 +1,7 @@
 // Two views of the node's own broker: its retained values, and its clients with their subscriptions.
 
 import { get } from "./api.js";
-import { h } from "./dom.js";
+import { h, searchField } from "./dom.js";
 import { inFull } from "./values.js";
 import { number, say } from "./words.js";
 
@@ -9,7 +9,7 @@ const ROWS = 100;
 
 export const retained = list("Retained values", "retained", "topic or value", (answer) => [
     !answer.has_values && h("p.said", say("The listener has users or an access list, so values need a login to this page: `fogfun passwd NAME` adds a user.")),
-    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", value && h("code", inFull(value)))))),
+    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", value && h("pre", inFull(value)))))),
 ]);
 
 export const clients = list("Clients", "clients", "client or subscription", (answer) =>
@@ -49,11 +49,7 @@ function list(name, path, searched, showRows) {
         },
         show: (page) => [
             h("h1", query.id == null ? name : [h("a", { href: "#clients" }, name), ": ", h("bdi", query.id)]),
-            h("div.find", { key: `find ${path} ${query.id}`, role: "search" },
-                h("input", {
-                    id: "find", type: "search", placeholder: `Find ${searched}`, "aria-label": `Find ${searched}`,
-                    oninput: (event) => load(page, { find: event.target.value, after: null }),
-                })),
+            searchField(`find ${path} ${query.id}`, `Find ${searched}`, "", (event) => load(page, { find: event.target.value, after: null })),
             answer && showRows(answer),
             answer && h("p.row.small.soft.end", !answer[path].length && (answer.next ? "No match yet." : "No match."),
                 query.after && h("button.plain", { onclick: () => load(page, { after: null }) }, "Show the first"),

@@ -1,7 +1,7 @@
 // The Now view: the node's health, what needs the operator, message rates, clients, timers, and disk wear.
 
 import { get } from "./api.js";
-import { h, svg } from "./dom.js";
+import { find, h, svg } from "./dom.js";
 import { flow } from "./flow.js";
 import { clientLink } from "./listener.js";
 import { inWords } from "./values.js";
@@ -29,7 +29,7 @@ export default {
         h("h1", page.lost ? `${page.now.board} does not answer` : page.now.headline),
         page.lost && h("p.lead", { role: "alert" }, page.lost),
         page.now.needs.length > 0 && h("ul.needs", page.now.needs.map(need)),
-        page.now.listener?.unrouted > 0 && unrouted(page.now.listener),
+        page.now.listener?.unrouted > 0 && unrouted(page.now),
         page.now.sites && h("p.lead", h("a", { href: "#sites" }, say(page.now.sites))),
         page.now.try ? first(page.now.try) : rates(page.now.rates),
         flow(page.now.flow, page),
@@ -47,8 +47,8 @@ const need = ({ headline, detail, advice, since_ms: since, link, command }) => h
     link && h("a", { href: `#${link}` }, LINKS[link.split("/")[0]] ?? "See it"));
 
 /** A note, and no problem: a record without a receiver is often a misspelt topic, but may be intended. */
-const unrouted = ({ unrouted: count, unrouted_topic: topic, nearest_topic: nearest }) => h("p.said",
-    `${many(count, "message")} reached no function and no subscriber, the last on `, say(topic), ".",
+const unrouted = ({ listener: { unrouted: count, unrouted_topic: topic }, meant_topic: nearest }) => h("p.said",
+    `${many(count, "message")} reached no function and no subscriber, such as on `, say(topic), ".",
     nearest && [" The most similar topic of a function is ", h("q", nearest), "."]);
 
 const first = (command) => h("div.first",
@@ -58,7 +58,7 @@ const first = (command) => h("div.first",
 /** The chart of the last ten minutes, with the newest sample on the right. */
 function rates({ step_ms: step, in: incoming, out: outgoing }) {
     const aMinute = (counts) => counts.slice(-Math.round(MINUTE_MS / step)).reduce((sum, count) => sum + (count ?? 0), 0);
-    const width = document.querySelector("main").clientWidth;
+    const width = find("main").clientWidth;
     const [top, high, right] = [16, 72, width - 30];
     // A node that has just started has fewer samples. They are right-aligned.
     const x = (i, counts) => (right * (1 - (counts.length - 1 - i) / (SAMPLES - 1))).toFixed(1);

@@ -1,13 +1,13 @@
 // The details of one id: its editable state, its timers, its waiting messages and its last calls.
 
-import { change, get, pathOf } from "./api.js";
+import { change, explain, get, pathOf } from "./api.js";
 import * as calls from "./calls.js";
-import { h } from "./dom.js";
+import { find, h } from "./dom.js";
 import * as lastChange from "./changes.js";
 import { testMessage } from "./send.js";
 import { fieldsOf } from "./table.js";
 import { choiceOf, inFull, inWords, labelled, pairs, plainOf } from "./values.js";
-import { ago, asDeadLetters, clock, many, nounOf, number, prefixOf, quoted, saySentence, senderOf, sentence, until, way, withData } from "./words.js";
+import { ago, asDeadLetters, asSentence, clock, lacking, many, nounOf, number, prefixOf, quoted, senderOf, until, way, withData } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
@@ -34,8 +34,6 @@ let outcome = null;
 /** The path of the id whose removal waits for the user's confirmation. */
 let removing = null;
 
-const find = (selector) => document.querySelector(selector);
-
 export async function ask(page, signal) {
     if (page.id == null) return;
     const path = `state/${pathOf(page.type, page.id)}`;
@@ -53,20 +51,20 @@ export function show(page, ofClass, listed) {
     const fields = ofClass && states.length ? fieldsOf(ofClass, states) : [];
     const others = states.filter(({ name }) => !fields.some((field) => field.name === name) && !(ofClass && name.startsWith(PUBLISHED)));
     return h("div.one", { key: known.path }, title,
-        h("p.soft", trouble && h("span.need", saySentence(sentence(asDeadLetters(trouble))), " "), last && `Last message ${ago(last)}. `,
+        h("p.soft", trouble && h("span.need", asSentence(asDeadLetters(trouble)), " "), last && `Last message ${ago(last)}. `,
             h("a", { href: way("why", page.type, page.id) }, "Why did it do that?")),
         testMessage(page),
         outcome?.path === known.path && h("p.said", { role: "status" }, outcome.said),
         h("h3", "State", states.length > 0 && ". Click a name to see its last change."),
         states.length ? [...fields, ...others].map((state) => stateRow(state, page)) : h("p.state", "None"),
         h("h3", "Timers"),
-        known.lacks && h("p.need", saySentence(sentence(known.lacks))),
+        lacking(known.lacks),
         timers.map((timer) => timerRow(timer, page)),
         known.timers_next ? moreTimers(page) : !timers.length && h("p.state", "None"),
         h("h3", "Waiting messages"),
         waiting.length ? waiting.map(waitingRow) : h("p.state", "None"),
         waiting.length < count && h("p.state.soft", `and ${many(count - waiting.length, "more", "more")}`),
-        calls.show(page),
+        calls.show(page, ofClass),
         page.mayChange && states.length + timers.length > 0 && removal(ofClass, page));
 }
 
@@ -160,7 +158,7 @@ async function edit(path, state, page) {
     find(EDITOR)?.focus();
 }
 
-const told = (error) => (error.status ? error.message : "The board does not answer. Try again later; the change will not be applied twice.");
+const told = (error) => explain(error) + (error.status ? "" : " The change will not be applied twice.");
 
 const short = (text) => (text.length <= 400 ? text : `${text.slice(0, 400)}…`);
 

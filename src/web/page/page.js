@@ -1,8 +1,8 @@
 // The page's frame: routing, polling and redrawing.
 
 import { get, keepAsking, Refused } from "./api.js";
-import { h, update } from "./dom.js";
-import { exactly, number, saySentence, sentence, setClock, setTypes, weekdayAndTime, withData, now as boardTime } from "./words.js";
+import { find, h, update } from "./dom.js";
+import { asSentence, exactly, number, setClock, setTypes, weekdayAndTime, withData, now as boardTime } from "./words.js";
 import boards from "./boards.js";
 import * as lastChange from "./changes.js";
 import ids from "./ids.js";
@@ -50,7 +50,7 @@ const askNow = keepAsking(async (signal) => {
         page.now = answer;
         page.lost = null;
         setClock(answer.time_ms);
-        setTypes(answer.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice(3)), answer.classes);
+        setTypes(answer);
     } catch (error) {
         if (signal.aborted) return;
         const advice = error.status === 401
@@ -64,6 +64,7 @@ const askNow = keepAsking(async (signal) => {
 async function askView(signal) {
     try {
         await VIEWS[page.view].ask?.(page, signal);
+        await lastChange.ask();
         page.refused = null;
     } catch (error) {
         if (signal.aborted) return;
@@ -72,8 +73,6 @@ async function askView(signal) {
     }
     draw();
 }
-
-const find = (selector) => document.querySelector(selector);
 
 function draw() {
     const view = VIEWS[page.view];
@@ -90,7 +89,7 @@ function draw() {
         // The Now view reports an outage in its headline instead.
         page.lost && !(page.now && view === now) && h("p.alarm", { role: "alert", key: "lost" },
             h("strong", `${page.now?.board ?? location.hostname} does not answer.`), ` ${page.lost}`),
-        !page.lost && page.refused && h("p.alarm", { role: "alert", key: "refused" }, saySentence(sentence(page.refused))),
+        !page.lost && page.refused && h("p.alarm", { role: "alert", key: "refused" }, asSentence(page.refused)),
         page.now && view.show(page)));
 }
 

@@ -1,18 +1,20 @@
 // One search of the journal, page by page. A search may read the whole journal, so it runs only on request.
 
-import { get, pathOf } from "./api.js";
+import { explain, get, pathOf } from "./api.js";
+import { isIdle } from "./calls.js";
 import { now } from "./words.js";
 
 const PAGE_CALLS = 50;
 /** The most calls that the API returns at once. */
 const ANSWER_CALLS_MAX = 500;
+/** The most idle calls that one click skips. */
+const SKIPPED_MAX = 10_000;
 export const SEARCH_MS_MAX = 120_000;
 /** How far a poll looks behind the previous one, because a call enters the journal only with its commit. */
-const COMMIT_MS_MAX = 60_000;
+export const COMMIT_MS_MAX = 60_000;
 
 const parse = (time) => (time ? new Date(time).getTime() : null);
 const onBoard = (deviceMs) => deviceMs + now() - Date.now();
-export const explain = (error) => (error.status ? error.message : "The board did not answer.");
 
 export class Search {
     /** The answer on screen. It changes only on request, so that rows stay put while the user reads. */
@@ -83,12 +85,18 @@ export class Search {
         return this.load(this.shown.cursor.newer ?? this.shown.cursor);
     }
 
-    loadEarlier() {
-        const { calls, cursor: newer } = this.shown;
-        const { order, at_ms: at } = calls.at(-1);
-        const skip = this.#rankOf(calls.at(-1)) + 1;
-        if (skip + PAGE_CALLS > ANSWER_CALLS_MAX) return this.load({ order: order - 1, at, skip: 0, newer, omitsCalls: true });
-        return this.load({ order, skip, newer });
+    /** Skips the pages that have only idle calls, unless the user searches for a text. */
+    async loadEarlier(newer = this.shown.cursor, skipped = 0) {
+        const last = this.shown.calls.at(-1);
+        const { order, at_ms: at } = last;
+        const skip = this.#rankOf(last) + 1;
+        const omitsCalls = skip + PAGE_CALLS > ANSWER_CALLS_MAX;
+        const cursor = { order, skip, at, newer, skipped, omitsCalls, ...omitsCalls && { order: order - 1, skip: 0 } };
+        await this.load(cursor);
+
+        const { calls, gaps, expired, has_more: hasMore } = this.shown;
+        const isEmpty = calls.every(isIdle) && gaps.every((gap) => gap.newer_calls < skip) && !expired.length && !omitsCalls;
+        if (this.shown.cursor === cursor && isEmpty && hasMore && !this.query.find && skipped < SKIPPED_MAX) await this.loadEarlier(newer, skipped + calls.length);
     }
 
     /** Replaces the shortened values of a call on screen, or sets its `note` to say why that failed. */

@@ -1,9 +1,9 @@
 // The form that sends a test message to a topic or straight to a function, or that calls a method.
 
 import { change, get, pathOf } from "./api.js";
-import { h } from "./dom.js";
+import { find, h, select } from "./dom.js";
 import { inFull } from "./values.js";
-import { saySentence, sentence, typeName, way } from "./words.js";
+import { asSentence, functionTypes, typeName, way } from "./words.js";
 
 const JSON_TYPE = "fogfun.types/json";
 /** The types that an ingress gives its records, by the names of the formats. */
@@ -20,7 +20,7 @@ const TYPES = new Map([
     ["io.statefun.types/bool", "True or false"],
     ["fogfun.types/bytes", "Bytes"],
 ]);
-/** The node shows an operation's result as a sentence, which cannot be sent. */
+/** The node shows an operation's result as a which cannot be sent. */
 const OPERATION_RESULT = "fogfun.types/operation-result";
 /** The node waits 20 s for the answer of a method. */
 const CALL_MS_MAX = 30_000;
@@ -34,9 +34,6 @@ const DESTINATIONS = new Map([["topic", "A topic"], ["function", "A function"], 
 let form = null;
 
 const placeOf = (page) => way("ids", page.type, page.id);
-
-const functionsOf = (page) =>
-    page.now.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice("fn:".length));
 
 const methodsOf = (type) => form.classes[type]?.methods ?? [];
 
@@ -56,7 +53,7 @@ export function testMessage(page) {
     const close = () => {
         form = null;
         page.draw();
-        document.querySelector(".send button")?.focus();
+        find(".send button")?.focus();
     };
     const isCall = form.destination === "method";
     return h("form.send", { key: "send", "aria-label": "Test message", onsubmit: submit },
@@ -80,7 +77,7 @@ export function testMessage(page) {
 }
 
 function destinationField(page) {
-    const types = page.id == null ? functionsOf(page) : [form.type];
+    const types = page.id == null ? functionTypes() : [form.type];
     const withMethods = types.find((type) => methodsOf(type).length > 0);
     const isOffered = { topic: form.topics.length > 0, function: true, method: withMethods != null };
     const offered = [...DESTINATIONS].filter(([key]) => isOffered[key]);
@@ -92,8 +89,7 @@ function destinationField(page) {
         page.draw();
     };
     return h("label", { key: "destination" }, "Send to",
-        h("select", { "aria-label": "Send to", value: form.destination, onchange: choose },
-            offered.map(([key, words]) => h("option", { value: key }, words))));
+        select("Send to", form.destination, choose, offered));
 }
 
 function methodField(page) {
@@ -102,20 +98,15 @@ function methodField(page) {
         page.draw();
     };
     return h("label", { key: "method" }, "Method",
-        h("select", { "aria-label": "Method", value: form.method, onchange: choose },
-            methodsOf(form.type).map(({ name }) => h("option", { value: name }, name))));
+        select("Method", form.method, choose, methodsOf(form.type).map(({ name }) => [name, name])));
 }
+
+const textField = (label, attributes, set) =>
+    h("input", { ...attributes, autocomplete: "off", spellcheck: "false", "aria-label": label, oninput: (event) => set(event.target.value) });
 
 const argumentFields = () => h("div.fields", { key: `arguments ${form.type} ${form.method}` },
     chosenMethod().parameters.map(({ name, is_required: isRequired }) => h("label", name,
-        h("input", {
-            value: form.arguments.get(name),
-            placeholder: !isRequired && "optional",
-            autocomplete: "off",
-            spellcheck: "false",
-            "aria-label": name,
-            oninput: (event) => { form.arguments.set(name, event.target.value); },
-        }))));
+        textField(name, { value: form.arguments.get(name), placeholder: !isRequired && "optional" }, (text) => form.arguments.set(name, text)))));
 
 function chooseMethod(name) {
     form.method = name;
@@ -124,36 +115,20 @@ function chooseMethod(name) {
 }
 
 const topicField = () => h("label.topic", { key: "topic" }, "Topic",
-    h("input", {
-        value: form.topic,
-        required: true,
-        autocomplete: "off",
-        spellcheck: "false",
-        "aria-label": "Topic",
-        oninput: (event) => { form.topic = event.target.value; },
-    }));
+    textField("Topic", { value: form.topic, required: true }, (text) => { form.topic = text; }));
 
 function addressFields(page) {
     const choose = (event) => {
         chooseType(event.target.value, page);
         page.draw();
     };
-    const types = [...new Set([...functionsOf(page), form.type])]
+    const types = [...new Set([...functionTypes(), form.type])]
         .filter((type) => form.destination !== "method" || methodsOf(type).length > 0);
     return [
         h("label", "Function",
-            h("select", { "aria-label": "Receiving function", value: form.type, onchange: choose },
-                types.map((type) => h("option", { value: type }, typeName(type))))),
+            select("Receiving function", form.type, choose, types.map((type) => [type, typeName(type)]))),
         h("label", "Id",
-            h("input", {
-                key: `id ${form.type}`,
-                value: form.id,
-                required: true,
-                autocomplete: "off",
-                spellcheck: "false",
-                "aria-label": "Receiving id",
-                oninput: (event) => { form.id = event.target.value; },
-            })),
+            textField("Receiving id", { key: `id ${form.type}`, value: form.id, required: true }, (text) => { form.id = text; })),
     ];
 }
 
@@ -163,8 +138,7 @@ function typeField() {
     const types = [...new Set([...FORMATS.keys(), ...received])];
     const choose = (event) => { form.valueType = event.target.value; };
     return h("label", "Type",
-        h("select", { "aria-label": "Type of the message", value: form.valueType, onchange: choose },
-            types.map((type) => h("option", { value: type }, FORMATS.get(type) ?? TYPES.get(type) ?? type))));
+        select("Type of the message", form.valueType, choose, types.map((type) => [type, FORMATS.get(type) ?? TYPES.get(type) ?? type])));
 }
 
 function outcomeOf(outcome, page) {
@@ -174,9 +148,9 @@ function outcomeOf(outcome, page) {
         return [h("span.need", "This id has no state, so the method was not called. "),
             h("button.plain", { type: "button", onclick: () => send(page, id) }, "Call it anyway")];
     }
-    if (error) return h("span.need", saySentence(sentence(error)));
+    if (error) return h("span.need", asSentence(error));
     const link = h("a", { href: way("why", type, id) }, "See what it did");
-    if (warning) return [h("span.need", saySentence(sentence(warning)), " "), link];
+    if (warning) return [h("span.need", asSentence(warning), " "), link];
     if (!value) return ["Sent. ", link];
     return value.text === "null" ? ["Done. ", link] : ["Answer: ", h("code", inFull(value)), " ", link];
 }
@@ -191,12 +165,12 @@ async function open(page) {
     const { calls } = await get("why").catch(() => ({ calls: [] }));
     const { topics } = await get("topics").catch(() => ({ topics: [] }));
     const { classes } = await get("ids", { max: 1 }).catch(() => ({ classes: {} }));
-    const type = page.type ?? calls.find(({ from }) => from.topic != null)?.type ?? functionsOf(page)[0] ?? "";
+    const type = page.type ?? calls.find(({ from }) => from.topic != null)?.type ?? functionTypes()[0] ?? "";
     const destination = topics.length > 0 ? "topic" : "function";
     form = { place, topics, classes, destination, calls: calls.filter(canBeSent), isSending: false };
     chooseType(type, page);
     page.draw();
-    document.querySelector(".send textarea")?.focus();
+    find(".send textarea")?.focus();
 }
 
 function chooseType(type, page) {

@@ -2,7 +2,7 @@
 // are steps.
 
 import { h, svg } from "./dom.js";
-import { choiceOf, stateWord } from "./values.js";
+import { choiceOf, choicesOf, stateWord } from "./values.js";
 import { exactly, number } from "./words.js";
 
 /** The width and height of a chart's own coordinates. The style sheet stretches it to its place. */
@@ -33,7 +33,7 @@ function rangeOf({ name, points }) {
 
 /** Describes the chart of a bool or an enum. Each of its values is a level, in the declared order from below. */
 function levelsOf({ name, points }, ofClass) {
-    const choices = ofClass?.fields.find(({ state }) => state === name)?.choices ?? [];
+    const choices = choicesOf(ofClass, name) ?? [];
     const labelOf = (value) => choiceOf(choices, value)?.label ?? stateWord(value);
     const words = points.map(([, value]) => labelOf(value));
     const order = new Set([...choices.map(({ label }) => label), "no", "yes", ...words]);
@@ -41,7 +41,10 @@ function levelsOf({ name, points }, ofClass) {
 
     const last = words.at(-1);
     const switched = words.findLastIndex((word) => word !== last) + 1;
-    const caption = switched ? `${last} since ${exactly(points[switched][0])}` : `${last} throughout`;
+    const time = (i) => exactly(points[i][0]);
+    // The node repeats a value before a switch that is not recorded.
+    const since = () => (words[switched - 2] === words[switched - 1] ? `a time between ${time(switched - 1)} and ${time(switched)}` : time(switched));
+    const caption = switched ? `${last} since ${since()}` : `${last} throughout`;
     const leveled = points.map(([ms], i) => [ms, levels.indexOf(words[i])]);
     return { name, points: leveled, low: 0, high: levels.length - 1, levels, label: `${name}: ${caption}`, caption };
 }

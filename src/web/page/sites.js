@@ -1,7 +1,8 @@
 // The Sites view: a hub's sites in a table that can be sorted and searched, the worst first.
 
 import { get } from "./api.js";
-import { h } from "./dom.js";
+import { h, searchField } from "./dom.js";
+import { sortingHead } from "./table.js";
 import { bytes, many, number, say, span } from "./words.js";
 
 const ROWS = 100;
@@ -34,8 +35,7 @@ const COLUMNS = [
 /** The last answer. */
 let table = null;
 let query = "";
-let sortedBy = COLUMNS[1];
-let isReversed = false;
+let order = { name: "Health" };
 let rows = ROWS;
 
 export default {
@@ -49,7 +49,8 @@ export default {
     show(page) {
         if (!table) return h("h1", "Sites");
         if (page.now.sites == null) return [h("h1", "No sites"), h("p.lead", say("A hub declares its sites under its listener's `sites`."))];
-        const found = table.sites.filter(matches).sort((a, b) => (isReversed ? -1 : 1) * sortedBy.order(a, b) || a.rank - b.rank);
+        const sortedBy = COLUMNS.find(({ name }) => name === order.name);
+        const found = table.sites.filter(matches).sort((a, b) => (order.isDescending ? -1 : 1) * sortedBy.order(a, b) || a.rank - b.rank);
         return [
             // The table names the sites that need the operator.
             h("h1", table.summary.split(":")[0]),
@@ -65,26 +66,16 @@ export default {
 const matches = (site) => [site.name, site.health, link(site), fogfun(site), application(site), site.detail]
     .some((text) => text.toLowerCase().includes(query.trim().toLowerCase()));
 
-const search = (page) => h("div.find", { key: "find", role: "search" },
-    h("input", {
-        id: "find", type: "search", placeholder: "Find site, version or problem", "aria-label": "Find site, version or problem",
-        value: query, autocomplete: "off", spellcheck: "false",
-        oninput: (event) => {
-            query = event.target.value;
-            rows = ROWS;
-            page.draw();
-        },
-    }));
+const search = (page) => searchField("find", "Find site, version or problem", query, (event) => {
+    query = event.target.value;
+    rows = ROWS;
+    page.draw();
+});
 
-function head(column, page) {
-    const sort = () => {
-        isReversed = column === sortedBy && !isReversed;
-        sortedBy = column;
-        page.draw();
-    };
-    const direction = isReversed ? "descending" : "ascending";
-    return h("th", { "aria-sort": column === sortedBy && direction }, h("button.plain", { onclick: sort }, column.name));
-}
+const head = (column, page) => sortingHead(column, order, (chosen) => {
+    order = chosen;
+    page.draw();
+});
 
 const row = (site) => h("tr", { key: site.name },
     COLUMNS.map(({ cell }) => h("td", cell(site))),

@@ -2,6 +2,7 @@
 // searches and sorts the rows.
 
 import { h } from "./dom.js";
+import { labelled } from "./values.js";
 import { ago, asDeadLetters, prefixOf, way } from "./words.js";
 
 /** The order of a table until the user chooses another. `name` is that of a state, or `id`. */
@@ -15,21 +16,20 @@ const LETTERS_SHORT = 24;
 
 /** Returns a state for each field of a class. A field that is not stored has its default, or no value. */
 export const fieldsOf = ({ fields }, states) => fields.map((field) => ({
+    ...field,
     name: field.state,
     label: field.name,
-    unit: field.unit,
-    choices: field.choices,
     isNumber: NUMBER_KINDS.includes(field.kind),
     ...states.find(({ name }) => name === field.state) ?? { value: field.default, cell: field.default_cell, isDefault: true },
 }));
 
 /** The text of a cell with its unit. */
-export const cellOf = ({ cell, unit }) => cell && [h("bdi", cell), unit && [" ", h("span.soft", unit)]];
+export const cellOf = ({ cell, value, choices, unit }) => cell && [h("bdi", choices && labelled(value, choices).call || cell), unit && [" ", h("span.soft", unit)]];
 
 /** `ofClass` describes the class of the function type, if it has one. `sort` is called with a new order. */
 export function show(ofClass, ids, order, sort) {
     const columns = ofClass ? fieldsOf(ofClass, []) : columnsOf(ids);
-    const heads = [{ name: BY_ID.name, label: "Id" }, ...columns].map((column) => head(column, order, sort));
+    const heads = [{ name: BY_ID.name, label: "Id" }, ...columns].map((column) => sortingHead(column, order, sort));
     return h("table.ids.objects",
         h("thead", h("tr", heads, h("th", "Last call"))),
         h("tbody", ids.map((entry) => row(entry, columns))));
@@ -40,10 +40,10 @@ function columnsOf(ids) {
     const states = ids.flatMap((entry) => entry.states);
     const names = [...new Set(states.map(({ name }) => name))].sort();
     const isNumber = (name) => states.every((state) => state.name !== name || typeof state.value.json === "number");
-    return names.slice(0, COLUMNS_MAX).map((name) => ({ name, label: name, isNumber: isNumber(name) }));
+    return names.slice(0, COLUMNS_MAX).map((name) => ({ name, isNumber: isNumber(name) }));
 }
 
-function head({ name, label, isNumber }, order, sort) {
+export function sortingHead({ name, label = name, isNumber }, order, sort) {
     const isSorted = order.name === name;
     const onclick = () => sort({ name, isDescending: isSorted && !order.isDescending });
     const direction = order.isDescending ? "descending" : "ascending";
@@ -55,7 +55,9 @@ function row({ type, id, last_ms: last, trouble, states }, columns) {
     return h("tr", { key: id },
         h("td", link),
         columns.map((column) => td({ ...column, ...states.find(({ name }) => name === column.name) })),
-        h(trouble ? "td.small.need" : "td.small.soft", asDeadLetters(trouble) || (last ? ago(last) : "")));
+        lastCall("td", trouble, last));
 }
+
+export const lastCall = (tag, trouble, last) => h(`${tag}.small.${trouble ? "need" : "soft"}`, asDeadLetters(trouble) || (last ? ago(last) : ""));
 
 const td = (state) => h(state.isNumber ? "td.number" : "td", { title: state.cell?.length > LETTERS_SHORT && state.cell }, cellOf(state));

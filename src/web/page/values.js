@@ -30,6 +30,8 @@ export function pairs(value, partsMax = PARTS_MAX) {
     ];
 }
 
+export const choicesOf = (ofClass, name) => ofClass?.fields.find(({ state }) => state === name)?.choices;
+
 /** Finds the choice of a bool or an enum that has this value in JSON. */
 export const choiceOf = (choices, plain) => choices?.find(({ value }) => JSON.stringify(value) === JSON.stringify(plain));
 
@@ -43,7 +45,7 @@ export function labelled(value, choices) {
 }
 
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
-export const inFull = (value) => (value == null ? "nothing" : (value.text ?? value.bytes ?? "") + (value.is_cut ? " …" : ""));
+export const inFull = (value) => (value == null ? "nothing" : (value.text ?? `base64: ${value.bytes}`) + (value.is_cut ? " …" : ""));
 
 /**
  * Lists the parts that a write has changed: `[["last", "4.6", "4.9"], …]`. A missing old or new part is null.
@@ -115,14 +117,13 @@ function leafWord(part, word) {
 export function stateWord(part, text) {
     if (part === true) return "yes";
     if (part === false) return "no";
-    return sentWord(part, text);
+    return typeof part === "number" && Math.abs(part) <= Number.MAX_SAFE_INTEGER ? number(part) : sentWord(part, text);
 }
 
-/** `text` is exact where a number has more digits than JavaScript can hold. */
+/** `text` is the part as it was sent, if that is known. */
 function sentWord(part, text) {
     if (part === "") return "“”";
-    if (typeof part === "number") return Number.isInteger(part) && !Number.isSafeInteger(part) ? text ?? String(part) : number(part);
-    return cut(typeof part === "object" ? JSON.stringify(part) : String(part));
+    return cut(typeof part === "string" ? part : text ?? JSON.stringify(part));
 }
 
 const cut = (text) => (text.length <= TEXT_MAX ? text : `${text.slice(0, TEXT_MAX)}…`);

@@ -1,7 +1,7 @@
 // The Why view: recorded calls of one id or of all ids, each with its causes, message and effects or error.
 
 import { causeRow, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
-import { h } from "./dom.js";
+import { find, h } from "./dom.js";
 import * as lastChange from "./changes.js";
 import { Search } from "./search.js";
 import { charts } from "./series.js";
@@ -81,7 +81,7 @@ function form(page) {
     };
     const clear = () => {
         reset(page, NO_FILTER);
-        document.querySelector(".filter button").focus();
+        find(".filter button").focus();
     };
     const field = (label, name, type) => h("label", label, h("input", { name, type, value: filter[name], "aria-label": label }));
     return h("form.fields.filter", { key: `filter ${resets}`, role: "search", onsubmit: submit },
@@ -102,11 +102,12 @@ function list(page) {
     ];
     const earlier = async () => {
         await search.loadEarlier();
-        document.querySelector(".progress button, .fresh")?.focus();
+        find(".progress button, .fresh")?.focus();
     };
     return h("div.calls", { key: "calls", "aria-busy": isBusy && "true" },
         hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: () => search.loadNewer() }, "Show newer"),
         h("div.cols", { "aria-hidden": "true" }, ["Time", "Message", "State changes", "Sent"].map((column) => h("span", column))),
+        cursor.skipped > 0 && h("p.gap", `Skipped ${number(cursor.skipped)} calls without any effect.`),
         cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.at)} may be missing here. Search for a text to see them.`),
         foldIdle(rows.sort(([a], [b]) => a - b).map(([, element, call]) => ({ element, call }))),
         h("p.small.soft.end", { key: "end" }, hasMore && calls.length > 0
@@ -152,7 +153,7 @@ function row(call, key, page, isOpen) {
             h("time", timeOfDay(at), h("small", day(at))),
             h("div", page.id == null && [h("strong", nameOf(call)), " "], call.batch_size > 1 && `a batch of ${number(call.batch_size)} messages, the last: `,
                 received(call), h("small", senderOf(call.from))),
-            h("div", first(changedParts(changes), changeRow, "nothing changed")),
+            h("div", first(changedParts(changes, search.shown.charts.ofClass), changeRow, "nothing changed")),
             failed != null
                 ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
                 : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"),

@@ -77,20 +77,27 @@ export const tidied = (text) => text.replace(" (status 500)", "").replace("fogfu
 /** Capitalises a text, unless it begins with a name, such as that of a topic or an exception. */
 export const sentence = (text) => (/^[a-z]+( |$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text);
 
+export const asSentence = (text) => saySentence(sentence(text));
+/** Says why an answer is incomplete, if it is. */
+export const lacking = (text) => text && h("p.need", asSentence(text));
+
 /** The node's labels and problems say "set aside", which scripts read. The manual's word is "dead letter". */
 export const asDeadLetters = (text) => text
     ?.replace(/^(\d+) set aside$/, (_, count) => many(Number(count), "dead letter"))
     .replace(/^(\d+) messages? of (.+?) (?:is|are) set aside/, (_, count, of) => `${many(Number(count), "dead letter")} of ${of}`);
 
+let types = [];
 /** Function types whose short name is not unique. */
 let ambiguous = new Set();
 /** The function types that are classes. */
 let classes = [];
-export function setTypes(types, ofClasses = []) {
-    classes = ofClasses;
+export function setTypes(overview) {
+    types = overview.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice("fn:".length));
+    classes = overview.classes ?? [];
     const shorts = types.map(shortOf);
     ambiguous = new Set(types.filter((type) => shorts.indexOf(shortOf(type)) !== shorts.lastIndexOf(shortOf(type))));
 }
+export const functionTypes = () => types;
 const shortOf = (type) => type.slice(type.indexOf("/") + 1);
 /** "fridge" for `example/fridge`, unless another function has the same short name. */
 export const typeName = (type) => (ambiguous.has(type) ? type : shortOf(type));

@@ -208,8 +208,7 @@ impl PageState {
     async fn sorted_ids(&self, query: &SortedIdsQuery) -> Result<Value, ErrorResponse> {
         let declared = self.declarations().await;
         let is_listed = |entry: &IdEntry| {
-            let class = declared.objects.get(&entry.function_type);
-            let shows = |text: &str| columns::shows(entry, class, &self.units, text);
+            let shows = |text: &str| columns::shows(entry, &declared, &self.units, text);
             exists(entry, &declared) && query.shown.as_deref().is_none_or(shows)
         };
         let mut sorted = SortedIds::new(query, &declared);
