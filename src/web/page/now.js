@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { find, h, svg } from "./dom.js";
 import { flow } from "./flow.js";
-import { clientLink } from "./listener.js";
+import { clientLink } from "./details.js";
 import { inWords } from "./values.js";
 import { asDeadLetters, bytes, clock, few, many, nameOf, number, say, saySentence, span, until, way, now as boardTime } from "./words.js";
 

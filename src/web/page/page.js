@@ -7,9 +7,8 @@ import boards from "./boards.js";
 import * as lastChange from "./changes.js";
 import ids from "./ids.js";
 import letters from "./letters.js";
-import { clients, retained } from "./listener.js";
+import { clients, programs, retained } from "./details.js";
 import now from "./now.js";
-import programs from "./programs.js";
 import sites from "./sites.js";
 import why from "./why.js";
 

@@ -1,4 +1,5 @@
-// Two views of the node's own broker: its retained values, and its clients with their subscriptions.
+// The views that the Now view links to: the listener's retained values, its clients with their subscriptions,
+// and the last lines that each program has printed.
 
 import { get } from "./api.js";
 import { h, searchField } from "./dom.js";
@@ -57,3 +58,20 @@ function list(name, path, searched, showRows) {
         ],
     };
 }
+
+let processes = null;
+
+export const programs = {
+    name: "Programs",
+    command: () => "fogfun status --all",
+    isOffered: () => false,
+    async ask(_page, signal) {
+        processes = (await get("programs", null, signal)).programs;
+    },
+    show: (page) => [
+        h("h1", "What the programs have printed"),
+        !page.refused && processes?.map(({ name, state, lines }) => h("section",
+            h("h2", name, " ", h("small.soft", state)),
+            lines.length ? h("pre.lines", lines.join("\n")) : h("p.soft", "Nothing so far."))),
+    ],
+};
