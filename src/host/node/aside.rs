@@ -33,7 +33,7 @@ pub(super) fn position(data: &Path, entries: u64) {
     }
 }
 
-/// If the marker file `GIVE_UP_MARKER_PATH` exists, moves the base and the log segments to the directory that it names,
+/// If the marker file exists, moves the base and the log segments to the directory that it names,
 /// and records the loss. `log` is the locked directory of the log.
 pub(super) fn settle(data: &Path, log: &mut FileDisk) -> io::Result<()> {
     let Ok(marker) = fs::read_to_string(data.join(GIVE_UP_MARKER_PATH)) else { return Ok(()) };
