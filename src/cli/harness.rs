@@ -74,7 +74,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
         return decode_from_kafka(module, record.entry - subscriptions.len(), &record.topic, &payload);
     };
     // The test harness ignores a `messageId` of module.yaml, so its records need none.
-    let message_id = subscription.message_id.clone().filter(|_| subscription.has_method_scope());
+    let message_id = if subscription.has_method_scope() { subscription.message_id.clone() } else { None };
     let subscription = Subscription { message_id, ..subscription.clone() };
     let publish = ReceivedPublish {
         topic: record.topic.into(),

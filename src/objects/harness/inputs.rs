@@ -63,7 +63,7 @@ pub(super) fn record(
             });
         }
         if !messages.is_empty() {
-            let repeat_key = record.repeat_key.filter(|_| subscription.has_method_scope());
+            let repeat_key = if subscription.has_method_scope() { record.repeat_key } else { None };
             routed.push(RoutedRecord { messages, repeat_key });
         }
     }
