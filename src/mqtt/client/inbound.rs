@@ -133,8 +133,16 @@ impl InboundHandshakes {
             } else {
                 let packet_id = value.packet_id;
                 let content = ContentFingerprint { hash: value.hash, message_id: value.message_id(0) };
-                by_packet.insert(packet_id, number);
                 stored.insert(number, AcceptedPublish { packet_id, content, ..AcceptedPublish::default() });
+
+                // The broker has reused the packet id before PUBREL, and the node crashed before it logged
+                // the end of the older handshake. No packet would ever finish that one.
+                if let Some(older) = by_packet.insert(packet_id, number)
+                    && progress.mark(older) == HandshakeStage::Open
+                {
+                    stored.remove(&older);
+                    forgotten.push((of, older));
+                }
             }
         }
         if recovered.session.reuses_ids {
@@ -600,10 +608,8 @@ impl InboundHandshakes {
 
         for (number, entry) in self.window.iter() {
             if entry.state == HandshakeState::Open {
-                // A crash can bring back an entry whose packet id a later entry has taken over.
-                let is_recovered = entry.of.came_on.is_none();
                 let is_known = self.by_packet.get(&entry.of.packet_id) == Some(&number);
-                assert!(is_known || is_recovered, "a repeat of entry {number} would count as new");
+                assert!(is_known, "a repeat of entry {number} would count as new");
 
                 let is_unproven = self.unproven.iter().any(|(unproven, _)| *unproven == number);
                 assert!(!is_unproven, "a PINGRESP would finish entry {number} before its PUBREL");

@@ -215,6 +215,25 @@ fn an_equal_reading_under_a_reused_id_is_not_swallowed() {
 }
 
 #[test]
+fn a_crash_brings_back_no_handshake_whose_packet_id_was_reused() {
+    let mut bench = listener();
+    for payload in ["x", "y"] {
+        bench.publish_in(7, Qos::ExactlyOnce, false, payload);
+        bench.commit();
+    }
+    let ingress = || ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
+    let mut restarted = Bench::recover(ingress(), SessionStart::Resume, bench.log);
+    assert_eq!(restarted.session.inbound.window.count(), 1);
+
+    restarted.ready(true);
+    restarted.publish_in(7, Qos::ExactlyOnce, true, "y");
+    restarted.commit();
+    assert_eq!(restarted.published.len(), 0);
+    let again = Bench::recover(ingress(), SessionStart::Resume, restarted.log);
+    assert_eq!((again.session.inbound.window.count(), again.session.status().accepted_unfinished), (1, 1));
+}
+
+#[test]
 fn nothing_is_published_before_its_commit_and_pubrel_waits_for_the_sync() {
     let mut bench = speaker();
     bench.send(out(Qos::ExactlyOnce, "x"));
