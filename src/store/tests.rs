@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 use super::entry::{ENTRY_HEADER_BYTES, StoredEntry};
 use super::io::{StoreCommand, StoreEvent, StoreFailure};
-use super::segment::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::segment::{PAGE_BYTES, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::*;
 use crate::fake::base::SimBase;
 use crate::fake::disk::{CrashMode, DiskFault, SimDisk};

@@ -225,19 +225,21 @@ fn a_log_that_ends_before_the_position_of_the_base_is_corrupt() {
 
 #[test]
 fn damage_that_the_base_makes_good_costs_nothing() {
-    let (disk, base, mut store) = written(3);
-    fold_whole(&mut store);
-    assert!(append(&mut store, vec![frame(4)]));
-    drop(store);
-    let (name, offset, ..) = entries(&disk)[1].clone();
-    assert!(disk.flip(&name, offset + 1, 3));
-    let (mut store, seen) = open(&disk, &base, 2).unwrap();
-    assert_eq!(seen.recovered.epoch, Epoch(4));
-    assert_eq!(seen.recovered.damaged_entries, 1);
-    assert!(seen.recovered.degraded.is_none());
-    check(&seen);
-    fold_whole(&mut store);
-    assert_eq!(base.values(), model(4));
+    for damaged in 0..3 {
+        let (disk, base, mut store) = written(3);
+        fold_whole(&mut store);
+        assert!(append(&mut store, vec![frame(4)]));
+        drop(store);
+        let (name, offset, ..) = entries(&disk)[damaged].clone();
+        assert!(disk.flip(&name, offset + 1, 3));
+        let (mut store, seen) = open(&disk, &base, 2).unwrap();
+        assert_eq!(seen.recovered.epoch, Epoch(4));
+        assert_eq!(seen.recovered.damaged_entries, 1);
+        assert!(seen.recovered.degraded.is_none());
+        check(&seen);
+        fold_whole(&mut store);
+        assert_eq!(base.values(), model(4));
+    }
 }
 
 #[test]
@@ -320,6 +322,38 @@ fn an_unreadable_sector_is_never_a_torn_end() {
     let (_, seen) = open(&disk, &base, 2).unwrap();
     assert!(seen.recovered.degraded.is_some());
     check(&seen);
+}
+
+#[test]
+fn an_unreadable_page_behind_an_intact_entry_header_is_never_a_torn_end() {
+    let (disk, base, mut store) = written(4);
+    let mut random = fastrand::Rng::with_seed(1);
+    let long = (0..2 * PAGE_BYTES).map(|_| random.u8(..)).collect();
+    let records = vec![(b"\0\0long".to_vec(), long)];
+    assert!(append(&mut store, vec![LogEntry::SessionEntries { records }]));
+    drop(store);
+
+    let (name, offset, size, _) = entries(&disk).pop().unwrap();
+    disk.damage_sector(&name, (offset + size - 1) as u64);
+    assert!(open(&disk, &base, 2).unwrap().1.recovered.degraded.is_some());
+}
+
+#[test]
+fn a_first_segment_without_a_header_is_damage_and_is_refused_only_without_a_base() {
+    let start = |is_base_lost| {
+        let (disk, base, mut store) = written(1);
+        fold_whole(&mut store);
+        for epoch in 2..=12 {
+            assert!(append(&mut store, vec![frame(epoch)]));
+        }
+        drop(store);
+        let (first, ..) = entries(&disk)[0].clone();
+        disk.put(&first, &[0; SEGMENT_HEADER_BYTES]);
+        let base = if is_base_lost { SimBase::new(&disk) } else { base };
+        open(&disk, &base, 2).map(|(_, seen)| (seen.recovered.epoch, seen.recovered.degraded.is_some()))
+    };
+    assert_eq!(start(false).unwrap(), (Epoch(1), true));
+    assert!(matches!(start(true), Err(OpenError::BaseLost { .. })));
 }
 
 #[test]

@@ -87,6 +87,19 @@ fn a_device_that_is_gone_delays_only_one_start() {
 }
 
 #[test]
+fn a_device_that_returns_with_a_clean_session_is_awaited_no_longer() {
+    let mut rig = watching(1);
+    device(&mut rig, persistent("sensor"));
+    crash_for_a_minute(&mut rig);
+    rig.wait(1_000);
+    assert!(is_waiting(&mut rig));
+
+    rig.connect(clean("sensor"));
+    rig.wait(300);
+    assert!(!is_waiting(&mut rig));
+}
+
+#[test]
 fn a_clean_session_is_not_awaited() {
     let mut rig = watching(1);
     device(&mut rig, clean("sensor"));

@@ -204,6 +204,38 @@ fn the_duplicate_filter_drops_a_repeat_until_the_broker_has_our_pubcomp() {
 }
 
 #[test]
+fn a_pingresp_does_not_prove_a_pubcomp_that_was_repeated_after_its_pingreq() {
+    let mut bench = listener();
+    bench.publish_in(7, Qos::ExactlyOnce, false, "x");
+    bench.commit();
+    bench.receive(&PUBREL_7);
+    bench.sync();
+    while !bench.said().contains(&Packet::PingReq) {
+        bench.timeout();
+    }
+
+    bench.receive(&PUBREL_7);
+    bench.receive(&Packet::PingResp);
+    bench.publish_in(7, Qos::ExactlyOnce, true, "x");
+    assert_eq!(bench.published.len(), 1);
+}
+
+#[test]
+fn a_record_that_ends_each_connection_is_refused_although_no_other_follows_it() {
+    let mut bench = speaker();
+    bench.send(out(Qos::AtLeastOnce, "forbidden"));
+    bench.commit();
+    for _ in 0..20 {
+        if bench.refused.is_empty() {
+            bench.lose_connection();
+            bench.connack(true);
+            bench.wait(Duration::from_secs(2));
+        }
+    }
+    assert_eq!(bench.refused.len(), 1);
+}
+
+#[test]
 fn an_equal_reading_under_a_reused_id_is_not_swallowed() {
     let mut bench = listener();
     bench.publish_in(7, Qos::ExactlyOnce, false, "x");
@@ -555,6 +587,19 @@ fn stop_finishes_what_is_committed_and_disconnects() {
     assert!(bench.stopped);
     assert_eq!(bench.said().last(), Some(&Packet::Disconnect { reason: 0 }));
     assert_eq!(bench.session.poll_timeout(), None);
+}
+
+#[test]
+fn a_session_without_a_connection_stops_only_after_its_outbox_is_committed() {
+    let mut bench = speaker();
+    bench.lose_connection();
+    bench.send(out(Qos::AtLeastOnce, "a"));
+    bench.cut();
+    bench.input(ConnectorInput::Stop { deadline: bench.now + Duration::from_secs(5) });
+    assert!(!bench.stopped);
+
+    bench.input(ConnectorInput::Committed { epoch: Epoch(1) });
+    assert!(bench.stopped);
 }
 
 #[test]
