@@ -137,7 +137,8 @@ explain! {
         ResultsLate =>
             "Results, questions or a subscriber's records are [a minute late](#late-or-refused-work), and \
              not catching up. Raise the egress's `rate` or `requestsMax` (`requests_max` in Python and \
-             Rust) or Mosquitto's `max_inflight_messages`, or make the receiver faster.";
+             Rust), the listener's `inFlightMax` or Mosquitto's `max_inflight_messages`, or make the \
+             receiver faster.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Fix other alarms first.";
