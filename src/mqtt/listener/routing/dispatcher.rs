@@ -292,17 +292,27 @@ impl Dispatcher {
         }
         let spread = if !subscriptions.is_empty() {
             self.copy(record, fields, &subscriptions, served, sessions, context)
-        } else if is_taken || fields.retain {
+        } else if is_taken {
             FanOutProgress::Done(code::SUCCESS)
         } else {
-            if fields.origin.is_some() {
-                context.count_unrouted(fields.topic, self.connectors.meant_pattern(fields.topic));
-            }
-            FanOutProgress::Done(code::NO_SUBSCRIBERS)
+            self.note_no_receiver(fields, context);
+            FanOutProgress::Done(if fields.retain { code::SUCCESS } else { code::NO_SUBSCRIBERS })
         };
         subscriptions.clear();
         self.found = subscriptions;
         spread
+    }
+
+    /// Counts a client's record as unrouted. A retained record is usually meant for a later subscriber, so it
+    /// counts only if its topic looks misspelt.
+    fn note_no_receiver(&self, fields: &RecordFields<'_>, context: &mut ListenerContext<'_>) {
+        if fields.origin.is_none() {
+            return;
+        }
+        let meant_pattern = self.connectors.meant_pattern(fields.topic);
+        if !fields.retain || meant_pattern.is_some() {
+            context.count_unrouted(fields.topic, meant_pattern);
+        }
     }
 
     /// Buffers an egress's result for the subscribers that are expected to reconnect after an outage. Returns

@@ -76,6 +76,17 @@ fn the_nearest_topic_is_the_one_that_was_misspelt() {
 }
 
 #[test]
+fn a_retained_record_is_unrouted_only_if_its_topic_looks_misspelt() {
+    let mut rig = Rig::new();
+    rig.publish("tele/plug/LWT", "online", RETAIN);
+    assert_eq!(rig.status().unrouted, 0);
+
+    rig.publish("numbr/a", "1", RETAIN);
+    let status = rig.status();
+    assert_eq!((status.unrouted, &*status.unrouted_topic, status.retained), (1, "`numbr/a`", 2));
+}
+
+#[test]
 fn an_unrelated_topic_replaces_a_misspelt_one_only_after_ten_minutes() {
     let mut rig = Rig::new();
     rig.publish("numbr/a", "1", 0);
