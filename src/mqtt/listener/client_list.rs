@@ -18,17 +18,17 @@ pub(super) fn list(sessions: &SessionTable, query: &ClientQuery) -> Vec<ClientEn
             && query.id.as_ref().is_none_or(|id| session.id == *id)
             && query.after.as_ref().is_none_or(|after| session.id.as_str() > after.as_str())
     };
-    let mut candidates: Vec<&Session> = sessions.iter().filter(is_candidate).collect();
-    candidates.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+    let candidates = sessions.in_order_of_ids().filter(is_candidate);
 
-    let entries = candidates.into_iter().filter_map(|session| entry(session, query));
+    let wanted = query.text.as_deref().unwrap_or_default().to_lowercase();
+    let entries = candidates.filter_map(|session| entry(session, query, &wanted));
     entries.take(query.entries_max as usize).collect()
 }
 
-/// Describes a client if it matches the query's text. If only some of its subscriptions match, it has those.
-fn entry(session: &Session, query: &ClientQuery) -> Option<ClientEntry> {
-    let wanted = query.text.as_deref().unwrap_or_default().to_lowercase();
-    let has_text = |text: &str| wanted.is_empty() || text.to_lowercase().contains(&wanted);
+/// Describes a client if it matches `wanted`, the query's text in lower case. If only some of its
+/// subscriptions match, it has those.
+fn entry(session: &Session, query: &ClientQuery, wanted: &str) -> Option<ClientEntry> {
+    let has_text = |text: &str| wanted.is_empty() || text.to_lowercase().contains(wanted);
     let is_named =
         query.id.is_none() && (has_text(&session.id) || session.user.as_deref().is_some_and(has_text));
 

@@ -247,6 +247,10 @@ impl SessionTable {
         self.all.values().map(|slot| &slot.session)
     }
 
+    pub(crate) fn in_order_of_ids(&self) -> impl Iterator<Item = &Session> {
+        self.by_id.values().filter_map(|session_number| self.get(*session_number))
+    }
+
     /// Frees memory of one session, and returns that session's number. A client that has stopped reading a
     /// large record is disconnected first, so that other clients lose no records because of it.
     fn shed_one(&mut self, context: &mut ListenerContext<'_>) -> Option<u64> {
