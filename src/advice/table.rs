@@ -93,7 +93,7 @@ impl<'a> RowReader<'a> {
     fn row_of(&self, entries: &[StateEntry]) -> Row {
         let mut cells = BTreeMap::new();
         for field in self.class.iter().flat_map(|class| &class.fields) {
-            cells.extend(default_of(field).map(|default| (field.state.clone(), cell_of(&default))));
+            cells.extend(field.default_value().map(|default| (field.state.clone(), cell_of(&default))));
         }
         for state in entries.chunk_by(|one, other| one.name == other.name) {
             let name = &state[0].name;
@@ -112,15 +112,11 @@ impl<'a> RowReader<'a> {
     }
 }
 
-pub fn default_of(field: &Field) -> Option<AdminValue> {
-    Some(AdminValue { typename: field.typename.clone(), bytes: field.default.clone()?, is_cut: false })
-}
-
 /// Returns the request that has an object return a published field to its default. The object stores that
 /// default, so that the field still counts as published.
 pub fn reset_of(field: &Field) -> ObjectRequest {
     let state = field.state.clone();
-    match default_of(field) {
+    match field.default_value() {
         Some(default) => ObjectRequest::Correct { state, text: cell_of(&default).text, expected: None },
         None => ObjectRequest::Import { values: [(state, None)].into() },
     }
@@ -130,7 +126,7 @@ pub fn reset_of(field: &Field) -> ObjectRequest {
 /// The default of an entity is stored, because the node's next start publishes only stored values. The
 /// object's next call publishes the default of any other field, once that has no state.
 pub fn direct_reset_of(field: &Field, stored: &StateEntry) -> Option<AdminRequest> {
-    let value = default_of(field)?;
+    let value = field.default_value()?;
     if !field.has_entity || field.has_broker || value.typename != stored.value.typename {
         return None;
     }

@@ -3,7 +3,6 @@
 //! A command that changes data needs the whole name, so that a script never acts on another function type
 //! after an edit of the application.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use fogfun_host::operator::declarations;
@@ -57,17 +56,32 @@ fn function_type_of(command: &mut Command) -> Option<(&mut String, &Path)> {
 }
 
 /// Returns the declared function types, and those that a running node lists in its status.
-fn known_types(data: &Path) -> BTreeSet<String> {
+fn known_types(data: &Path) -> Vec<String> {
     let declared = declarations::read(data);
+    let mut types: Vec<String> = declared.objects.into_keys().collect();
+    types.extend(declared.functions);
+
     let status = ask_running_node(data).unwrap_or_default();
-    let running = status.workers.iter().flat_map(|worker| &worker.functions);
-    let running = running.map(|function| function.function_type.clone());
-    declared.objects.into_keys().chain(declared.functions).chain(running).collect()
+    for function in status.workers.iter().flat_map(|worker| &worker.functions) {
+        if !types.contains(&function.function_type) {
+            types.push(function.function_type.clone());
+        }
+    }
+    types
 }
 
-fn only_type_named(name: &str, known: &BTreeSet<String>) -> Result<Option<String>, Failure> {
-    let has_name = |function_type: &&str| function_type.split_once('/').is_some_and(|(_, own)| own == name);
-    let candidates: Vec<&str> = known.iter().map(String::as_str).filter(has_name).collect();
+/// Finds the type whose own name is `name`, or else the type of the class `name`: `heat_pump` for `HeatPump`.
+fn only_type_named(name: &str, known: &[String]) -> Result<Option<String>, Failure> {
+    let types_where = |matches: &dyn Fn(&str) -> bool| -> Vec<&str> {
+        let has_name =
+            |function_type: &&str| function_type.split_once('/').is_some_and(|(_, own)| matches(own));
+        known.iter().map(String::as_str).filter(has_name).collect()
+    };
+    let mut candidates = types_where(&|own| own == name);
+    if candidates.is_empty() {
+        candidates = types_where(&|own| own.replace('_', "").eq_ignore_ascii_case(name));
+    }
+
     if candidates.len() > 1 {
         let text =
             format!("several function types are named `{name}`; give one of {}", candidates.join(", "));
@@ -79,6 +93,7 @@ fn only_type_named(name: &str, known: &BTreeSet<String>) -> Result<Option<String
 #[cfg(test)]
 mod tests {
     use argh::FromArgs;
+    use fogfun_core::admin::objects::Declarations;
 
     use super::*;
     use crate::cli::arguments::CommandLine;
@@ -90,8 +105,9 @@ mod tests {
 
     fn completed(line: &str) -> Result<String, String> {
         let data = tempfile::tempdir().unwrap();
-        let declared = r#"{"objects": {"home/boiler": {}, "home/room": {}}, "functions": ["shop/room"]}"#;
-        std::fs::write(data.path().join(declarations::FILE_NAME), declared).unwrap();
+        let declared = r#"{"objects": {"home/boiler": {}, "home/heat_pump": {}, "home/room": {}},
+            "functions": ["shop/room"]}"#;
+        std::fs::write(data.path().join(Declarations::FILE_NAME), declared).unwrap();
 
         let mut command = command(line, data.path());
         complete(&mut command).map_err(|Failure(_, text)| text)?;
@@ -110,6 +126,11 @@ mod tests {
         ] {
             assert_eq!(completed(line).as_deref(), Ok("home/boiler"), "{line}");
         }
+    }
+
+    #[test]
+    fn the_name_of_a_class_finds_its_type() {
+        assert_eq!(completed("why HeatPump cellar").as_deref(), Ok("home/heat_pump"));
     }
 
     #[test]

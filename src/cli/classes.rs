@@ -7,7 +7,7 @@ use fogfun_module::Specification;
 
 /// Returns a line for each class in `declarations`, which is JSON.
 pub(super) fn class_lines(module: &Specification, declarations: &str) -> Vec<String> {
-    let declarations: Declarations = serde_json::from_str(declarations).unwrap_or_default();
+    let declarations = Declarations::parse(declarations);
     let width = declarations.objects.keys().map(|name| name.chars().count()).max().unwrap_or(0);
 
     let mut lines = Vec::new();
@@ -28,20 +28,25 @@ pub(super) fn class_lines(module: &Specification, declarations: &str) -> Vec<Str
 fn topics_read(module: &Specification, function_type: &str) -> Vec<String> {
     let is_among = |targets: &[TypeName]| targets.iter().any(|target| target.as_str() == function_type);
 
+    // Several methods of a class may read the same topic.
     let mut topics = Vec::new();
+    let mut add = |topic: String| {
+        if !topics.contains(&topic) {
+            topics.push(topic);
+        }
+    };
+
     for ingress in module.mqtt() {
-        let own = ingress.subscriptions().iter().filter(|topic| is_among(&topic.targets));
-        topics.extend(own.map(|topic| shown_topic(ingress.broker_name(), &topic.pattern.text)));
+        for topic in ingress.subscriptions().iter().filter(|topic| is_among(&topic.targets)) {
+            add(shown_topic(ingress.broker_name(), &topic.pattern.text));
+        }
     }
     #[cfg(feature = "kafka")]
     for (_, ingress) in module.connectors_of_kind::<fogfun_kafka::config::KafkaConfig>() {
-        let own = ingress.topics_read().iter().filter(|topic| is_among(&topic.targets));
-        topics.extend(own.map(|topic| format!("{} (Kafka)", topic.name)));
+        for topic in ingress.topics_read().iter().filter(|topic| is_among(&topic.targets)) {
+            add(format!("{} (Kafka)", topic.name));
+        }
     }
-
-    // Several methods of a class may read the same topic.
-    topics.sort();
-    topics.dedup();
     topics
 }
 

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use fogfun_advice::table::{cell_of, default_of, direct_reset_of, naive_time, reset_of};
+use fogfun_advice::table::{cell_of, direct_reset_of, naive_time, reset_of};
 use fogfun_core::admin::objects::{Class, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
@@ -90,7 +90,7 @@ pub(super) fn correct(
     if answer.is_new {
         print(&format!("set to {now}; {} is a new object", address.join("/")));
     } else {
-        print(&format!("set to {now}; it was {}", shown(before.or_else(|| default_of(field)))));
+        print(&format!("set to {now}; it was {}", shown(before.or_else(|| field.default_value()))));
     }
     if let Some(topic) = field.topic_of(address[1]) {
         print(&format!("published to {topic}"));

@@ -39,9 +39,13 @@ pub(super) fn is_change(call: &RecordedCall, position: usize) -> bool {
     !is_same(before.as_ref(), after.as_ref()) && !effects.any(overwrites)
 }
 
-/// Whether the call changes the state `wanted`, or one of its entries.
-pub(super) fn changes_state(call: &RecordedCall, wanted: &str) -> bool {
+/// Whether the call changes the state `wanted`, or one of its entries. A field that is not stored has its
+/// `default`, so a first write of that value is no change.
+pub(super) fn changes_state(call: &RecordedCall, wanted: &str, default: Option<&StateValue>) -> bool {
     call.effects().iter().enumerate().any(|(position, effect)| {
-        matches!(effect, RecordedEffect::State { name, .. } if name == wanted) && is_change(call, position)
+        let RecordedEffect::State { name, before, after, .. } = effect else { return false };
+        name == wanted
+            && is_change(call, position)
+            && !is_same(before.as_ref().or(default), after.as_ref().or(default))
     })
 }

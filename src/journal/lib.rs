@@ -19,6 +19,7 @@ mod block;
 mod budget;
 mod changes;
 mod clock;
+mod declared_fields;
 pub mod excerpt;
 mod expiries;
 mod fields;
@@ -180,6 +181,7 @@ impl Journal {
 
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
+        let search = search.with_declared_fields(&self.0.data);
         let files = JournalDirectory::new(&self.0.data);
         // Memory is read before the files, so a block that is written in between is found at least once.
         let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();

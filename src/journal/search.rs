@@ -1,6 +1,7 @@
 //! Answers `why`: reads the journal backwards, collects the matching calls, and follows them to their causes.
 
 use std::collections::VecDeque;
+use std::path::Path;
 
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
 use fogfun_core::connector::REPLY_TYPE;
@@ -12,6 +13,7 @@ use fogfun_core::value::{Address, TypedValue};
 
 use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
 use super::changes::changes_state;
+use super::declared_fields::DeclaredFields;
 use super::expiries::ExpirySearch;
 use super::files::JournalFile;
 use super::gaps::GapCollector;
@@ -32,6 +34,7 @@ pub(super) struct Search {
     function_types: Vec<String>,
     id: Option<String>,
     query: CallQuery,
+    declared_fields: DeclaredFields,
     now_unix_ms: u64,
     found: IdCalls,
     shown: CallFormatter,
@@ -76,16 +79,21 @@ impl Search {
         // A query for a single call is a poll for new calls. It does not look for expired states, because
         // that would require reading back to the id's previous call.
         let is_poll = query.calls_max == Some(1) && query.last_change_of.is_none();
+        let until_runtime_ms = found
+            .now_ms
+            .saturating_sub(now_unix_ms - until_ms)
+            .min(query.until_runtime_ms.unwrap_or(u64::MAX));
         let has_charts = query.has_series && id.is_some();
         Self {
             chart: has_charts.then(|| ChartBuilder::new(span_ms)),
-            steps: has_charts.then(|| StepsBuilder::new(span_ms, query.stepped_states.clone())),
+            steps: has_charts.then(|| StepsBuilder::new(span_ms, until_runtime_ms)),
             shown: CallFormatter { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
                 .then(|| ExpirySearch::new(found.now_ms)),
             function_types: Vec::from_iter(function_type),
             id,
             query,
+            declared_fields: DeclaredFields::default(),
             now_unix_ms,
             found,
             gaps: GapCollector::default(),
@@ -102,6 +110,14 @@ impl Search {
             if rename.name.is_none() && self.function_types.first() == Some(&rename.to) {
                 self.function_types.push(rename.function_type.clone());
             }
+        }
+        self
+    }
+
+    /// Reads the fields that the application in the data directory `data` declares, if the query needs them.
+    pub(super) fn with_declared_fields(mut self, data: &Path) -> Self {
+        if self.query.text.is_some() || self.query.last_change_of.is_some() || self.steps.is_some() {
+            self.declared_fields = DeclaredFields::read(data);
         }
         self
     }
@@ -289,10 +305,14 @@ impl Search {
         if is_in_span && !self.found.has_more {
             self.gaps.add(from_unix_ms, gap, self.found.calls.len());
         }
-        if let Some(expiries) = &mut self.expiries
-            && (is_in_span || self.has_reached_span)
-        {
+        if !is_in_span && !self.has_reached_span {
+            return;
+        }
+        if let Some(expiries) = &mut self.expiries {
             expiries.on_gap();
+        }
+        if let Some(steps) = &mut self.steps {
+            steps.on_gap();
         }
     }
 
@@ -317,7 +337,8 @@ impl Search {
             chart.add(entry.unix_ms, call);
         }
         if let Some(steps) = &mut self.steps {
-            steps.add(entry.unix_ms, call);
+            let function_type = present_type(&self.function_types);
+            steps.add(entry, call, &|state| self.declared_fields.find(function_type, state));
         }
         if self.found.has_more || !self.matches(call) {
             return None;
@@ -337,8 +358,12 @@ impl Search {
     }
 
     fn matches(&self, call: &RecordedCall) -> bool {
-        self.query.last_change_of.as_ref().is_none_or(|name| changes_state(call, name))
-            && self.query.text.as_ref().is_none_or(|text| has_text(call, text))
+        let changes = |name: &String| {
+            let declared = self.declared_fields.find(present_type(&self.function_types), name);
+            changes_state(call, name, declared.and_then(|declared| declared.default.as_ref()))
+        };
+        self.query.last_change_of.as_ref().is_none_or(changes)
+            && self.query.text.as_ref().is_none_or(|text| has_text(call, text, &self.declared_fields))
     }
 
     /// Lists no call, gap or expiry that is older than `entry`.
@@ -393,6 +418,11 @@ impl Search {
             calls,
         });
     }
+}
+
+/// Returns the type that was asked for. Its fields also describe the calls under its former names.
+fn present_type(function_types: &[String]) -> &str {
+    function_types.first().map_or("", String::as_str)
 }
 
 impl UntracedMessage {

@@ -18,6 +18,7 @@ use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, TypedValue};
 
 use super::changes::{is_change, is_same};
+use super::declared_fields::{DeclaredField, DeclaredFields};
 use super::expiries::StateExpiry;
 use super::fields;
 
@@ -183,8 +184,8 @@ pub(super) fn searched(text: &str) -> String {
 }
 
 /// Whether a line that `why` shows for the call contains `wanted`, which has been passed through
-/// [`searched`].
-pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
+/// [`searched`]. A change of a field also matches in the words of the page.
+pub(super) fn has_text(call: &RecordedCall, wanted: &str, declared_fields: &DeclaredFields) -> bool {
     let is_in = |name: &str, text: &str| searched(&format!("{name}: {text}")).contains(wanted);
     let is_in_value = |name: &str, value: &TypedValue| is_in(name, &text_of(&value.typename, value.bytes()));
     let is_in_message = |message: &Envelope| {
@@ -209,8 +210,15 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
             };
             let texts =
                 [before, after].map(|state| state.as_ref().map(|it| text_of(&it.typename, &it.value)));
+            let [old_text, new_text] = [texts[0].as_deref(), texts[1].as_deref()];
+            let is_on_page = |declared: &DeclaredField| {
+                let name = &declared.name;
+                let [before, after] = [old_text, new_text].map(|text| declared.label(text));
+                is_in_change(name, before, after) || is_row_of_page(wanted, name, before, after)
+            };
             // Parsing both values as JSON is slow, so compare fields only if the text has a path or an arrow.
-            let is_found = is_in_change(name, texts[0].as_deref(), texts[1].as_deref())
+            let is_found = is_in_change(name, old_text, new_text)
+                || declared_fields.find(call.address.function_type().as_str(), name).is_some_and(is_on_page)
                 || wanted.contains(['.', '[', '→'])
                     && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field);
             is_found && is_change(call, position)
@@ -229,6 +237,14 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str) -> bool {
         || call.unread.as_ref().is_some_and(|reason| is_in("not read", reason))
         || call.messages.iter().any(is_in_message)
         || call.effects().iter().enumerate().any(is_in_effect)
+}
+
+/// Whether `wanted` is a change as the page writes it, without a colon: `power yes` or `power no → yes`.
+fn is_row_of_page(wanted: &str, name: &str, before: Option<&str>, after: Option<&str>) -> bool {
+    let Some(values) = wanted.strip_prefix(&searched(name)) else { return false };
+    let [before, after] = [before, after].map(Option::unwrap_or_default);
+    let row = if values.contains('→') { format!("{before} → {after}") } else { after.to_owned() };
+    searched(&row).starts_with(values)
 }
 
 fn method_of(message: &Envelope) -> Option<&str> {

@@ -172,7 +172,7 @@ fn search_for(id: &str, data: &Data, writer: Option<&JournalWriter>, query: Call
     let ClockReading { unix_ms, boot_ms } = data.now();
     let found = IdCalls { now_ms: boot_ms, ..IdCalls::default() };
     let search = Search::new(Some("a/f".into()), Some(id.into()), query, found, unix_ms);
-    search.run(in_memory, &files, &mut SectionIndex::default(), &|| false)
+    search.with_declared_fields(data.path()).run(in_memory, &files, &mut SectionIndex::default(), &|| false)
 }
 
 fn seconds(found: &IdCalls) -> Vec<u64> {

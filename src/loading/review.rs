@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use fogfun_core::admin::objects::Declarations;
 use fogfun_disk::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
-use fogfun_host::operator::declarations::FILE_NAME as DECLARATIONS_NAME;
 use fogfun_module::REVIEW_MARK;
 use serde::Deserialize;
 use serde_json::Value;
@@ -72,7 +72,7 @@ impl Review {
         };
         // A damaged file must not keep the application from starting.
         self.changes.extend(compared.unwrap_or_else(|error| {
-            let path = data.join(DECLARATIONS_NAME);
+            let path = data.join(Declarations::FILE_NAME);
             let what = format!("cannot compare the code with {}", path.display());
             vec![format!("{what}, so check yourself that stored fields still fit the code: {error}")]
         }));
@@ -96,12 +96,12 @@ fn joined_declarations(python: &str, rust: &str) -> String {
 
 /// Returns the declarations of the code that last ran on `data`.
 pub(crate) fn kept_declarations(data: &Path) -> io::Result<String> {
-    read_small_text(&data.join(DECLARATIONS_NAME))
+    read_small_text(&data.join(Declarations::FILE_NAME))
 }
 
 /// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
 pub(crate) fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
-    keep_file(data, DECLARATIONS_NAME, declarations)
+    keep_file(data, Declarations::FILE_NAME, declarations)
 }
 
 pub(crate) fn keep_file(data: &Path, name: &str, text: &str) -> Result<(), PathError> {

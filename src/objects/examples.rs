@@ -16,7 +16,7 @@ pub enum ExampleInput<'a> {
 }
 
 /// Returns a payload for the method with this stored name, or `None` if the declarations name none of its
-/// fields. `declarations` is JSON.
+/// fields or choices. `declarations` is JSON.
 pub fn payload(
     declarations: &str,
     function_type: &str,
@@ -43,6 +43,9 @@ pub fn payload(
             value if is_field(parameter) => fields.extend([(parameter.key.clone(), value)]),
             Value::Object(attributes) => fields.extend(attributes),
             list @ Value::Array(_) => return Some(list),
+            member if matches!(parameter.shape.present(), Shape::Choice(_) | Shape::Enum(_)) => {
+                return Some(member);
+            }
             _ => {}
         }
     }
@@ -69,8 +72,11 @@ fn example(shape: &Shape, structs: &Structs, within: &[&str]) -> Value {
         Shape::Struct(name) if within.contains(&name.as_str()) => Value::Null,
         Shape::Struct(name) => {
             let within = [within, &[name.as_str()]].concat();
-            let attributes = structs.get(name).into_iter().flatten();
-            attributes.map(|(key, it)| (key.clone(), example(&it.shape, structs, &within))).collect()
+            let mut fields = Map::new();
+            for (key, attribute) in structs.get(name).into_iter().flatten() {
+                fields.insert(key.clone(), example(&attribute.shape, structs, &within));
+            }
+            Value::Object(fields)
         }
     }
 }

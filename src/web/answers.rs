@@ -3,7 +3,7 @@
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
 use fogfun_advice::processes::servers;
 use fogfun_advice::value::{key, shown};
-use fogfun_core::admin::objects::Declarations;
+use fogfun_core::admin::objects::{Choice, Declarations};
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, ClientEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind,
@@ -14,7 +14,6 @@ use fogfun_http::server::request::ErrorResponse;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::choices::choices_of;
 use super::columns::{self, UnitsByTopic};
 use super::headline;
 use super::{CurrentTime, cells};
@@ -107,10 +106,15 @@ pub fn class(declared: &Declarations, function_type: &str, units: &UnitsByTopic)
     let Some(class) = declared.objects.get(function_type) else { return Value::Null };
     let field = |field| {
         let mut described = columns::field(field, units);
-        described["choices"] = choices_of(declared, function_type, field).into();
+        let choices = declared.choices(function_type, field);
+        described["choices"] = choices.map(|choices| choices.iter().map(choice).collect::<Vec<_>>()).into();
         described
     };
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
+}
+
+fn choice(Choice { label, value, text }: &Choice) -> Value {
+    json!({ "label": label, "value": value, "text": text })
 }
 
 /// Lists the cluster's boards as JSON, or only this board if it runs alone. `own` is this board's name.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_advice::table::default_of;
 use fogfun_advice::value::shown;
 use fogfun_core::admin::IdEntry;
 use fogfun_core::admin::objects::{Declarations, Field, Kind};
@@ -11,7 +10,6 @@ use fogfun_mqtt::config::{DiscoveryEntity, Role};
 use serde_json::{Value, json};
 
 use super::cells;
-use super::choices::choices_of;
 
 /// The units of the entities of Home Assistant, by the topic of their egress. A topic whose entities have
 /// different units has `None`.
@@ -54,7 +52,7 @@ fn unit_of(entity: &DiscoveryEntity) -> Option<&str> {
 
 /// Describes a field for the API.
 pub(super) fn field(field: &Field, units: &UnitsByTopic) -> Value {
-    let default = default_of(field);
+    let default = field.default_value();
     json!({
         "name": field.name,
         "state": field.state,
@@ -89,19 +87,19 @@ fn member_name(field: &Field, entry: &IdEntry, declared: &Declarations) -> Optio
 
     let value = match entry.states.iter().find(|state| state.name == field.state) {
         Some(state) => shown(&state.value),
-        None => shown(&default_of(field)?),
+        None => shown(&field.default_value()?),
     };
     let plain = value.get("json").unwrap_or(&value["text"]);
-    let choices = choices_of(declared, &entry.function_type, field)?;
-    let member = choices.iter().find(|choice| choice["value"] == *plain && !plain.is_null())?;
-    member["label"].as_str().map(str::to_owned)
+    let choices = declared.choices(&entry.function_type, field)?;
+    let member = choices.into_iter().find(|choice| choice.value == *plain && !plain.is_null())?;
+    Some(member.label)
 }
 
 /// Returns the cell of a field with its unit; `None` if it is empty.
 fn cell_of(field: &Field, entry: &IdEntry, units: &UnitsByTopic) -> Option<String> {
     let cell = match entry.states.iter().find(|state| state.name == field.state) {
         Some(state) => cells::format_state(state),
-        None => cells::format_value(&default_of(field)?),
+        None => cells::format_value(&field.default_value()?),
     };
     match units.unit_for(field) {
         _ if cell.is_empty() => None,

@@ -15,7 +15,6 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod access;
 pub mod answers;
 pub mod cells;
-pub mod choices;
 pub mod columns;
 pub mod files;
 pub mod flow;

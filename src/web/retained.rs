@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::value::shown;
 use fogfun_core::admin::AdminValue;
+use fogfun_mqtt::config::TopicPattern;
 use fogfun_mqtt::listener::StoredRetained;
 use serde_json::{Value, json};
 
@@ -23,6 +24,8 @@ pub enum RetainedAccess {
 pub struct RetainedSearch {
     /// The wanted text, in lower case.
     text: String,
+    /// The wanted text as a topic filter, such as `relay/#`, if it is a valid one.
+    filter: Option<TopicPattern>,
     entries_max: usize,
     access: RetainedAccess,
     /// The node's runtime time, by which values expire.
@@ -34,9 +37,12 @@ pub struct RetainedSearch {
 
 impl RetainedSearch {
     pub fn new(query: RetainedQuery, access: RetainedAccess, now_ms: u64) -> Self {
-        let text = query.text.unwrap_or_default().to_lowercase();
+        let text = query.text.unwrap_or_default();
+        let has_wildcard = text.contains(['+', '#']);
+        let filter = if has_wildcard { TopicPattern::parse(text.trim()).ok() } else { None };
+        let text = text.to_lowercase();
         let entries_max = query.entries_max as usize;
-        Self { text, entries_max, access, now_ms, found: Vec::new(), after: query.after }
+        Self { text, filter, entries_max, access, now_ms, found: Vec::new(), after: query.after }
     }
 
     pub fn after(&self) -> Option<String> {
@@ -75,6 +81,8 @@ impl RetainedSearch {
     fn matches(&self, retained: &StoredRetained<'_>) -> bool {
         let has_text = |text: &str| text.to_lowercase().contains(&self.text);
         let is_in_value = || str::from_utf8(retained.payload).is_ok_and(has_text);
-        has_text(retained.topic) || self.access == RetainedAccess::TopicsAndValues && is_in_value()
+        has_text(retained.topic)
+            || self.filter.as_ref().is_some_and(|filter| filter.matches(retained.topic))
+            || self.access == RetainedAccess::TopicsAndValues && is_in_value()
     }
 }

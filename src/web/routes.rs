@@ -40,12 +40,6 @@ pub enum Route {
         function_type: String,
         id: String,
     },
-    /// The calls of one id, with its charts.
-    Charts {
-        function_type: String,
-        id: String,
-        query: CallQuery,
-    },
     /// A route that maps to a single admin request.
     Admin(AdminRequest),
     DeadLetters,
@@ -138,9 +132,11 @@ impl Route {
             ("GET", ["why"]) => {
                 Self::Admin(AdminRequest::Why { function_type: None, id: None, query: Some(query.calls()?) })
             }
-            ("GET", ["why", namespace, name, id]) => {
-                Self::from_call_query(format!("{namespace}/{name}"), (*id).to_owned(), query.calls()?)
-            }
+            ("GET", ["why", namespace, name, id]) => Self::Admin(AdminRequest::Why {
+                function_type: Some(format!("{namespace}/{name}")),
+                id: Some((*id).to_owned()),
+                query: Some(query.calls()?),
+            }),
             ("GET", ["state", namespace, name, id]) => {
                 Self::Id { function_type: format!("{namespace}/{name}"), id: (*id).to_owned() }
             }
@@ -189,17 +185,6 @@ impl Route {
             _ => return Err(wrong_method(method)),
         };
         Ok(asked)
-    }
-
-    fn from_call_query(function_type: String, id: String, query: CallQuery) -> Self {
-        if query.has_series {
-            return Self::Charts { function_type, id, query };
-        }
-        Self::Admin(AdminRequest::Why {
-            function_type: Some(function_type),
-            id: Some(id),
-            query: Some(query),
-        })
     }
 
     fn from_ids_query(query: &QueryString) -> Result<Self, ErrorResponse> {
@@ -327,7 +312,6 @@ impl QueryString {
             calls_max: self.max()?,
             is_whole: self.number::<u32>("full")? == Some(1),
             has_series: self.number::<u32>("series")? == Some(1),
-            stepped_states: BTreeMap::new(),
             last_change_of: self.text("last_change"),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use fogfun_advice::table::{cell_of, compare, default_of};
+use fogfun_advice::table::{cell_of, compare};
 use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{IdEntry, StateFilter};
 
@@ -64,7 +64,7 @@ impl<'a> SortedIds<'a> {
             }
             None => {
                 let field = self.declared.objects.get(&entry.function_type)?.field(name)?;
-                Some(cell_of(&default_of(field)?).text)
+                Some(cell_of(&field.default_value()?).text)
             }
         }
     }

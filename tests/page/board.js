@@ -269,7 +269,8 @@ class Board {
                 .map((gap) => ({ ...gap, newer_calls: matches.filter((call) => call.at_ms > gap.to_ms).length }))
                 .filter((gap) => gap.newer_calls <= calls.length),
             expired: [],
-            series: query.series ? seriesOf(since ? matches : calls) : [],
+            series: query.series && id != null ? seriesOf(since ? matches : calls) : [],
+            steps: [],
             since_ms: this.day === "first" ? null : this.started,
         };
     }
@@ -350,7 +351,7 @@ class Board {
 function seriesOf(calls) {
     const series = new Map();
     for (const { at_ms: at, changes } of [...calls].reverse()) {
-        const fields = changes.flatMap(({ name, now }) => (typeof now.json === "object" ? Object.entries(now.json) : [[name, now.json]]));
+        const fields = changes.flatMap(({ name, now }) => (now == null || typeof now.json === "object" ? Object.entries(now?.json ?? {}) : [[name, now.json]]));
         for (const [name, value] of fields) {
             if (typeof value === "number") series.set(name, [...series.get(name) ?? [], [at, value]]);
         }

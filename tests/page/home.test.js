@@ -171,6 +171,9 @@ test("printed lines, and the values of a listener with an access list, need a lo
         assert.deepEqual(first.retained, [{ topic: "safe/a", value: null }, { topic: "safe/b", value: null }]);
         assert.deepEqual(topics(await read(address, `retained?find=safe&after=${first.next}`)), ["safe/c"]);
         assert.deepEqual(topics(await read(address, "retained?find=secret")), []);
+        for (const [filter, found] of [["safe/#", ["safe/a", "safe/b", "safe/c"]], ["+/b", ["safe/b"]], ["afe/#", []]]) {
+            assert.deepEqual(topics(await read(address, `retained?find=${encodeURIComponent(filter)}`)), found);
+        }
 
         await withPage(390, undefined, async (page) => {
             await page.goto(`${address}#retained`);

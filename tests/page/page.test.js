@@ -148,7 +148,7 @@ promise("empty values, calls and exceptions read as their author knows them", {}
         { ...call, sent: [timer({ type: "fogfun.types/json", text: "" }), timer({ ...json({ method: "off" }), call: "off()" })] },
         { ...call, failed: "KeyError: 'bath' (status 500)" },
     ];
-    await page.route("**/why?*", (route) => route.fulfill({ json: { calls, gaps: [] } }));
+    await page.route("**/why?*", (route) => route.fulfill({ json: { calls, gaps: [], series: [], steps: [] } }));
     await open("#why");
     const rows = page.locator("details.call");
     await rows.nth(2).waitFor();
@@ -256,7 +256,7 @@ promise("what fails is found, mended and sent again", { day: "trouble" }, async 
     await group.getByRole("button", { name: "Send again" }).click();
     await sees(page, "78 messages sent again, with no new failure so far.");
     await page.locator(":focus", { hasText: /^78 messages sent again/ }).waitFor();
-    await sees(page, "491 messages could not be handled");
+    await sees(page, "491 dead letters");
     await page.getByRole("link", { name: "Now", exact: true }).click();
     await sees(page, "Running, but 1 problem needs attention");
 });
@@ -559,7 +559,7 @@ function recordChanges(board, fields) {
     board.classes["home/meter"] = ofClass;
     const why = board.why.bind(board);
     board.why = (type, id, query) => {
-        const answer = { ...why(type, id, query), class: ofClass };
+        const answer = { ...why(type, id, query), classes: board.classes };
         const isWanted = ({ changes }) => changes.some(({ name }) => name === query.last_change);
         return query.last_change ? { ...answer, calls: answer.calls.filter(isWanted).slice(0, 1) } : answer;
     };
@@ -578,14 +578,15 @@ for (const view of ["ids", "why"]) {
     });
 }
 
-promise("a first write of the default is not called a change", { day: "quiet" }, async ({ board, page, open }) => {
-    recordChanges(board, [{ name: "frost", default: of(false) }, { name: "power", default: of(false) }]);
-    board.journal = [writing("frost", null, of(false)), writing("power", null, of(true))];
+promise("a last change says if the field has been edited since, and has the field's own name", { day: "quiet" }, async ({ board, page, open }) => {
+    recordChanges(board, [{ name: "tap", state: "valve", default: of(false) }]);
+    board.journal = [writing("valve", of(false), of(true))];
     await open("#ids/home/meter/house");
-    await page.getByRole("button", { name: "frost", exact: true }).click();
-    await sees(page, "First set at");
-    await page.getByRole("button", { name: "power", exact: true }).click();
-    await sees(page, "Last changed at");
+    await page.getByRole("button", { name: "tap", exact: true }).click();
+    await page.locator(".history", { hasText: "tap no → yes" }).waitFor();
+    await sees(page, "It has changed since.");
+    board.ids.get("home/meter/house").states.set("valve", of(true));
+    await page.getByText("It has changed since.").waitFor({ state: "detached" });
 });
 
 promise("an enum with numbers has its name in the table and the calls", { day: "quiet" }, async ({ board, page, open }) => {
@@ -596,8 +597,22 @@ promise("an enum with numbers has its name in the table and the calls", { day: "
     await page.getByRole("cell", { name: "COMFORT" }).waitFor();
     await open("#ids/home/meter/house");
     await page.locator(".recent", { hasText: "modeCOMFORT" }).waitFor();
+    for (const view of ["#why/home/meter/house", "#why"]) {
+        await open(view);
+        await page.locator(".call > summary", { hasText: "mode ECO → COMFORT" }).waitFor();
+    }
+});
+
+promise("an empty field is None, whether it is stored or not", { day: "quiet" }, async ({ board, page, open }) => {
+    recordChanges(board, [{ name: "limit" }, { name: "offset", default: of(0) }]);
+    board.journal = [writing("limit", of(5), null), writing("offset", of(1), { json: null, text: "null" })];
+    await open("#ids/home/meter/house");
+    await page.locator(".state:not(.recent)", { hasText: "limitNone" }).waitFor();
+    await page.getByRole("button", { name: "limit", exact: true }).click();
+    await page.locator(".history", { hasText: "limit 5 → None" }).waitFor();
     await open("#why/home/meter/house");
-    await page.locator(".call > summary", { hasText: "mode ECO → COMFORT" }).waitFor();
+    await page.locator(".call > summary", { hasText: "limit 5 → None" }).waitFor();
+    await page.locator(".call > summary", { hasText: "offset 1 → None" }).waitFor();
 });
 
 promise("one click skips idle calls up to a gap or a call with an effect", { day: "quiet" }, async ({ board, page, open }) => {

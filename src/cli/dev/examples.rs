@@ -12,8 +12,12 @@ use serde_json::{Value, json};
 /// Returns a line that sends a record to `subscription`. `declarations` are those of the running code.
 pub(super) fn record(subscription: &Subscription, declarations: &str) -> String {
     let topic = subscription.pattern.example();
-    if subscription.format == PayloadFormat::Number {
-        return format!("{topic} {}", subscription.example_number());
+    let declared = declared_json(subscription, declarations);
+    match (subscription.format, &declared) {
+        (PayloadFormat::Text, Some(Value::String(choice))) => return format!("{topic} {choice}"),
+        (_, Some(Value::Number(choice))) => return format!("{topic} {choice}"),
+        (PayloadFormat::Number, _) => return format!("{topic} {}", subscription.example_number()),
+        _ => {}
     }
     // A method may take its text as a bool or as an optional number, and `1` fits those too.
     if subscription.format == PayloadFormat::Text && subscription.method.is_some() {
@@ -23,7 +27,7 @@ pub(super) fn record(subscription: &Subscription, declarations: &str) -> String 
         return format!("{topic} {}", payload(&topic, subscription.format));
     }
 
-    let mut json = declared_json(subscription, declarations).unwrap_or_else(|| guessed_json(&topic));
+    let mut json = declared.unwrap_or_else(|| guessed_json(&topic));
     add_id_fields(&mut json, &subscription.id);
     format!("{topic} {}", spaced(&json))
 }
@@ -55,8 +59,7 @@ pub(super) fn webhook(http: &HttpConfig, declarations: &str) -> Option<String> {
     };
 
     let method = method.map(|method| format!("/{method}")).unwrap_or_default();
-    let mut classes = serde_json::from_str::<Declarations>(declarations).unwrap_or_default().objects;
-    let fixed_id = classes.remove(&function).and_then(|class| class.id);
+    let fixed_id = Declarations::parse(declarations).objects.remove(&function).and_then(|class| class.id);
     let id = percent_encoded(fixed_id.as_deref().unwrap_or("kitchen"));
 
     let listen = http.listen;
@@ -204,6 +207,22 @@ mod tests {
             ("python", vec![], r#"{"your_field": 1}"#),
         ] {
             let line = record_for("{room}", &declarations(language, &parameters));
+            assert_eq!(line, format!("in/kitchen {expected}"));
+        }
+    }
+
+    #[test]
+    fn a_payload_that_is_an_enum_or_a_literal_is_one_of_its_values() {
+        let choices =
+            [(json!(["choice", "up", "down"]), "text", "up"), (json!(["enum", ["LOW", 3]]), "number", "3")];
+        for (shape, format, expected) in choices {
+            let yaml = format!(
+                "kind: fogfun.mqtt.v1/ingress\nspec: {{id: a/in, address: 'mqtt://b', \
+                 topics: [{{topic: 'in/{{id}}', format: {format}, method: m, targets: [a/f]}}]}}"
+            );
+            let module = fogfun_module::Specification::parse("m", &yaml, &|_| None).unwrap();
+            let declarations = declarations("python", &[positional("x", &shape)]);
+            let line = record(&module.at_brokers[0].subscriptions()[0], &declarations);
             assert_eq!(line, format!("in/kitchen {expected}"));
         }
     }

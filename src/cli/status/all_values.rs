@@ -4,7 +4,6 @@
 use std::io::{self, IsTerminal as _};
 
 use fogfun_core::admin::{BUCKET_BOUNDS_US, Histogram};
-use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::cli::words::count;
@@ -34,7 +33,7 @@ impl RowLayout {
     /// Returns a row for each number or text in `value`, named by its path.
     fn rows(self, path: &str, value: &Value) -> Vec<Vec<String>> {
         if self == Self::Terminal
-            && let Some(histogram) = as_histogram(value)
+            && let Some(histogram) = Histogram::from_json(value)
         {
             return vec![vec![path.to_owned(), summary(&histogram)]];
         }
@@ -77,13 +76,6 @@ fn name_of(item: &Value) -> Option<String> {
     let parts: Vec<&str> = NAME_FIELDS.iter().filter_map(|field| item.get(field)?.as_str()).collect();
     let name = parts.join(" ");
     (1..=NAME_CHARS_MAX).contains(&name.chars().count()).then_some(name)
-}
-
-/// Returns `None` also for a histogram of a newer node that has other buckets or further fields.
-fn as_histogram(value: &Value) -> Option<Histogram> {
-    let fields = value.as_object()?;
-    let has_its_fields = fields.len() == 2 && fields.contains_key("counts") && fields.contains_key("sum_us");
-    if has_its_fields { Histogram::deserialize(value).ok() } else { None }
 }
 
 /// `200 samples, mean 1.2 ms, 50 % ≤ 1 ms, 99 % ≤ 25 ms, 100 % ≤ 5 s`.

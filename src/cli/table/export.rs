@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use fogfun_advice::table::{Cell, Row, RowReader, cell_of, default_of};
+use fogfun_advice::table::{Cell, Row, RowReader, cell_of};
 use fogfun_core::admin::AdminReply;
 use fogfun_core::admin::objects::{Class, Field, Kind};
 use serde_json::Value;
@@ -116,7 +116,7 @@ impl CsvDialect {
     fn cell(self, cell: &Cell, column: &Field) -> String {
         // An import skips an empty cell. So an empty text is written as an empty cell only if the field's
         // default is empty too.
-        if cell.text.is_empty() && default_of(column).is_some_and(|it| cell_of(&it) == *cell) {
+        if cell.text.is_empty() && column.default_value().is_some_and(|it| cell_of(&it) == *cell) {
             return String::new();
         }
         if self == Self::DecimalComma && cell.text.parse::<f64>().is_ok_and(f64::is_finite) {

@@ -1,6 +1,9 @@
 //! Counts durations in buckets, for `status` and the metrics.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::lenient;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -11,6 +14,14 @@ pub struct Histogram {
 }
 
 impl Histogram {
+    /// Recognises a histogram in a status. Returns `None` for any other value, and for the histogram of a
+    /// newer node that has other buckets or further fields.
+    pub fn from_json(json: &Value) -> Option<Self> {
+        let has_its_fields = json.as_object()?.len() == 2 && json["sum_us"].is_u64();
+        let has_its_buckets = json["counts"].as_array()?.len() == BUCKET_BOUNDS_US.len() + 1;
+        if has_its_fields && has_its_buckets { lenient::read(json).ok() } else { None }
+    }
+
     /// Counts the observations in the bucket that contains `micros` and in all higher buckets.
     pub fn count_from(&self, micros: u64) -> u64 {
         self.counts[BUCKET_BOUNDS_US.partition_point(|&bound| micros > bound)..].iter().sum()

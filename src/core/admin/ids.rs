@@ -4,8 +4,6 @@
 //! with calls or timers also carry the current time. Runtime time may leave out a downtime, so the call
 //! journal's times come as Unix time too.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use super::AdminValue;
@@ -66,11 +64,8 @@ pub struct CallQuery {
     /// Whether long values are returned in full instead of truncated.
     pub is_whole: bool,
     /// Whether the reply should include the [`Series`] of the id's numeric states, and the [`Steps`] of its
-    /// bools.
+    /// bools and enums.
     pub has_series: bool,
-    /// Further states whose [`Steps`] are wanted, each with the default that it has while it is not stored.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub stepped_states: BTreeMap<String, Option<AdminValue>>,
     /// Selects the newest call that changed the value of this state. The search ends at that call, so the
     /// reply has only the gaps and expiries after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,13 +2,16 @@
 //!
 //! docs/internals/protocols/objects.md is the protocol.
 
+mod choices;
 mod kind;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::choices::Choice;
 pub use self::kind::Kind;
+use super::AdminValue;
 
 /// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
 /// field.
@@ -143,8 +146,18 @@ pub struct Declarations {
     pub objects: BTreeMap<String, Class>,
     /// The application's functions that are not classes.
     pub functions: Vec<String>,
-    /// What each class stores. The page reads only the types of the fields from it.
+    /// What each class stores. Only the types of the fields are read from it.
     pub classes: serde_json::Value,
+}
+
+impl Declarations {
+    /// The file of the data directory in which each start saves the declarations.
+    pub const FILE_NAME: &str = "declarations";
+
+    /// Returns empty declarations if `json` is empty or invalid.
+    pub fn parse(json: &str) -> Self {
+        serde_json::from_str(json).unwrap_or_default()
+    }
 }
 
 #[derive(Serialize, Deserialize, Debug, Default, Clone)]
@@ -224,6 +237,11 @@ impl Class {
 }
 
 impl Field {
+    /// Returns the value that the field has while it is not stored.
+    pub fn default_value(&self) -> Option<AdminValue> {
+        Some(AdminValue { typename: self.typename.clone(), bytes: self.default.clone()?, is_cut: false })
+    }
+
     pub fn topic_of(&self, id: &str) -> Option<String> {
         Some(self.topic.as_ref()?.replace("{id}", id))
     }

@@ -5,13 +5,10 @@ use std::path::{Path, PathBuf};
 use fogfun_core::admin::objects::Declarations;
 use fogfun_disk::files::read_small_text;
 
-pub const FILE_NAME: &str = "declarations";
-
 /// Reads the saved declarations of the application's classes. If the file is missing or unreadable, returns
 /// none, and an operator's commands then edit states directly.
 pub fn read(data: &Path) -> Declarations {
-    let text = read_small_text(&data.join(FILE_NAME)).unwrap_or_default();
-    serde_json::from_str(&text).unwrap_or_default()
+    Declarations::parse(&read_small_text(&data.join(Declarations::FILE_NAME)).unwrap_or_default())
 }
 
 /// Like [`read`], on another thread.

@@ -1,7 +1,10 @@
 //! What a search makes of writes that leave a state as it was.
 
 use fogfun_core::admin::AdminValue;
+use fogfun_core::admin::objects::Declarations;
 use fogfun_core::value::Value as _;
+use fogfun_core::value::json::JSON_TYPENAME;
+use serde_json::json;
 
 use super::*;
 
@@ -14,6 +17,22 @@ fn writes(second: u64, before: Option<&str>, values: &[&str]) -> Vec<u8> {
 fn relay(seconds: u64, on: impl Fn(u64) -> bool) -> Vec<u8> {
     let text = |second| on(second).to_string();
     (1..=seconds).flat_map(|second| writes(second, Some(&text(second - 1)), &[&text(second)])).collect()
+}
+
+/// Declares the bool `relay`, which is stored as `power` and `false` by default, the enum `mode`, whose
+/// default is `None`, and the number `limit`.
+fn declare(data: &Data) {
+    let off = AdminValue::new(JSON_TYPENAME, b"false").bytes;
+    let fields = json!([
+        { "name": "relay", "state": "power", "typename": JSON_TYPENAME, "default": off },
+        { "name": "mode", "state": "mode", "typename": JSON_TYPENAME },
+        { "name": "limit", "state": "limit", "typename": JSON_TYPENAME, "default": "NQ==" },
+    ]);
+    let shapes =
+        json!({ "power": { "type": ["bool"] }, "mode": { "type": ["enum", ["ECO", 1], ["COMFORT", 2]] } });
+    let declared =
+        json!({ "objects": { "a/f": { "fields": fields } }, "classes": { "a/f": { "fields": shapes } } });
+    fs::write(data.path().join(Declarations::FILE_NAME), declared.to_string()).unwrap();
 }
 
 fn last_change(data: &Data, name: &str) -> IdCalls {
@@ -47,6 +66,32 @@ fn a_text_finds_a_change_and_no_write_of_the_same_value() {
 }
 
 #[test]
+fn a_text_finds_a_change_in_the_words_of_the_page_and_of_the_terminal() {
+    let write =
+        |second, name, before, after| call(second, None, "x", "", vec![state(name, after, None, before)]);
+    let data = stored(vec![
+        write(0, "mode", None, "1"),
+        write(1, "mode", Some("1"), "2"),
+        write(2, "mode", Some("2"), "2"),
+        write(3, "power", Some("false"), "true"),
+        write(4, "limit", Some("3"), "null"),
+    ]);
+    declare(&data);
+
+    for (texts, second) in [
+        (&["None → ECO", "mode: 1"][..], 0),
+        (&["mode: COMFORT", "mode: 2", "eco → comfort", "mode COMFORT", "mode ECO → COMFORT"], 1),
+        (&["power: true", "relay: yes", "relay no → yes"], 3),
+        (&["limit: null", "limit None"], 4),
+    ] {
+        for text in texts {
+            let found = search(&data, None, CallQuery { text: Some((*text).into()), ..CallQuery::default() });
+            assert_eq!(seconds(&found), [second], "{text}");
+        }
+    }
+}
+
+#[test]
 fn values_are_compared_whole_and_whatever_their_encoding() {
     let long = |end| format!("{}{end}", "x".repeat(2_000));
     let data = stored(vec![writes(0, Some(&long(1)), &[&long(2)]), writes(1, Some(&long(2)), &[&long(2)])]);
@@ -66,6 +111,27 @@ fn the_last_change_is_found_behind_ten_thousand_writes() {
     let data = stored(vec![relay(10_020, |second| second == 5 || second >= 20)]);
     assert_eq!(seconds(&last_change(&data, "power")), [20]);
     assert_eq!(seconds(&last_change(&data, "other")), [0; 0]);
+}
+
+#[test]
+fn a_first_write_of_the_default_is_no_last_change() {
+    let json = |text: &str| StateValue {
+        typename: JSON_TYPENAME.into(),
+        value: text.as_bytes().into(),
+        expires_at_ms: None,
+        unknown_fields: UnknownFields::NONE,
+    };
+    for (text, expected) in [("false", vec![]), ("true", vec![1])] {
+        let write = RecordedEffect::State {
+            name: "power".into(),
+            subkey: None,
+            before: None,
+            after: Some(json(text)),
+        };
+        let data = stored(vec![call(1, None, "x", "", vec![write])]);
+        declare(&data);
+        assert_eq!(seconds(&last_change(&data, "power")), expected);
+    }
 }
 
 #[test]
@@ -94,12 +160,14 @@ fn steps(body: Vec<u8>, until_second: u64) -> Vec<(u64, bool)> {
         since_unix_ms: Some(0),
         until_unix_ms: Some(until_second * 1000),
         has_series: true,
-        stepped_states: [("power".to_owned(), Some(off.clone()))].into(),
         ..CallQuery::default()
     };
-    let found = search(&stored(vec![body]), None, query);
+    let data = stored(vec![body]);
+    declare(&data);
+    data.set_now(ClockReading { unix_ms: until_second * 1000, boot_ms: until_second * 1000 });
+    let found = search(&data, None, query);
     let points = found.steps[0].points.iter().rev();
-    points.map(|point| (point.unix_ms / 1000, point.value.as_ref() != Some(&off))).collect()
+    points.map(|point| (point.unix_ms / 1000, point.value.as_ref().unwrap().bytes != off.bytes)).collect()
 }
 
 #[test]
@@ -112,6 +180,24 @@ fn steps_keep_a_short_pulse_among_thousands_of_writes() {
 fn steps_span_all_calls_and_begin_with_the_default() {
     let body = [reading(1), writes(5, None, &["true"]), reading(9)].concat();
     assert_eq!(steps(body, 10), [(1, false), (5, true), (9, true)]);
+}
+
+/// A call that sets `power` to `true` for two seconds.
+fn pulse(second: u64, before: Option<&str>) -> Vec<u8> {
+    call(second, None, "x", "", vec![state("power", "true", Some((second + 2) * 1000), before)])
+}
+
+#[test]
+fn an_expiry_is_a_step_to_the_default_unless_a_write_has_renewed_the_state() {
+    let body = [pulse(1, None), pulse(2, Some("true")), pulse(7, None)].concat();
+    let expected = [(1, false), (1, true), (4, false), (7, true), (9, false), (9, false)];
+    assert_eq!(steps(body.clone(), 10), expected);
+    assert_eq!(steps(body, 8)[3..], [(7, true), (7, true)]);
+}
+
+#[test]
+fn a_gap_after_the_last_write_leaves_its_expiry_open() {
+    assert_eq!(steps([pulse(1, None), gap(2)].concat(), 10), [(1, false), (1, true), (1, true)]);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fogfun_advice::table::{Row, cell_of, default_of};
+use fogfun_advice::table::{Row, cell_of};
 use fogfun_core::admin::objects::{Class, Field, ObjectAsk, ObjectRequest};
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::ConnectorIndex;
@@ -271,7 +271,7 @@ impl EntityField {
         if let Some(stored) = row.cells.get(&self.field.state) {
             return !values.shows(&topic, stored);
         }
-        match default_of(&self.field) {
+        match self.field.default_value() {
             Some(default) => self.is_published(row) && !values.shows(&topic, &cell_of(&default)),
             None => values.contains(&topic),
         }

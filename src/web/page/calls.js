@@ -2,7 +2,7 @@
 
 import { get, pathOf } from "./api.js";
 import { h } from "./dom.js";
-import { choicesOf, differences, inFull, inWords, labelled } from "./values.js";
+import { differences, fieldOf, inFull, inWords, labelled } from "./values.js";
 import { exactly, nameOf, now, number, say, senderOf, way } from "./words.js";
 
 const CALLS_MAX = 5;
@@ -65,9 +65,13 @@ export const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : nam
 
 /** Lists what these writes have changed, as `[name, was, now]`. */
 export const changedParts = (changes, ofClass) => changes.flatMap((change) => {
-    const named = (value) => value && labelled(value, choicesOf(ofClass, change.name));
+    const field = fieldOf(ofClass, change.name);
+    const name = field?.label ?? field?.name ?? change.name;
+    // A default of None is not stored.
+    const unstored = field && !field.default ? { json: null, text: "null" } : null;
+    const named = (value) => (value ? labelled(value, field?.choices) : unstored);
     return differences({ ...change, was: named(change.was), now: named(change.now) })
-        .map(([part, was, after]) => [part || placeOf(change), was, after]);
+        .map(([part, was, after]) => [part || placeOf({ ...change, name }), was, after]);
 });
 
 export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " ",

@@ -81,13 +81,15 @@ function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }
     ];
 }
 
-function changeOf({ name, label = name, choices, default: initial }, call) {
-    const changes = call.changes.filter((change) => change.name === name && !change.is_unchanged);
-    const isFirst = initial && changes.some((change) => !change.was && change.now?.text === initial.text);
+function changeOf(field, call) {
+    const changes = call.changes.filter((change) => change.name === field.name && !change.is_unchanged);
+    const written = changes[0]?.now;
     return [
-        h("p", h("strong", `${isFirst ? "First set" : "Last changed"} at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
+        field.current && written && !written.is_cut && written.text !== field.current.text
+            && h("p.need", "It has changed since. An edit is not always recorded."),
+        h("p", h("strong", `Last changed at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
         changes.length
-            ? changedParts(changes.map((change) => ({ ...change, name: label })), { fields: [{ state: label, choices }] }).slice(0, PARTS_MAX).map(changeRow)
+            ? changedParts(changes, { fields: [field] }).slice(0, PARTS_MAX).map(changeRow)
             : h("p.soft", "The call wrote too many states to show this one."),
         h("div.causes.small", h("span.soft", "Caused by"), h("ol", [call, ...call.causes].map(causeRow))),
     ];

@@ -32,10 +32,10 @@ export default {
         const different = new Set(groups.map((group) => group.reason)).size;
         const reasons = different > 1 && `, for ${few(different, "reason")}`;
         return [
-            h("h1", count ? [many(count, "message"), " could not be handled", reasons] : "No dead letters"),
+            h("h1", count ? [many(count, "dead letter"), reasons] : "No dead letters"),
             h("p.lead", count
-                ? "They are kept here and block nothing else. Fix the cause and send them again, or drop them."
-                : "Messages that cannot be handled appear here, with the reason."),
+                ? "These messages could not be handled, and block nothing else. Fix the cause and send them again, or drop them."
+                : "Messages that could not be handled appear here, with the reason."),
             lacking(lacks),
             h("div", { role: "status", key: "said" }, said && h("p.said", { tabindex: -1 }, said())),
             h("section", groups.slice(0, GROUPS_MAX).map((group) => show(group, page))),

@@ -51,7 +51,7 @@ export class Search {
         const { order, skip, newer } = cursor;
         // With `since`, the charts of the first page cover all pages.
         const kept = newer && this.query.since != null ? this.shown.charts : null;
-        const query = { ...this.query, until_order: order, max: skip + PAGE_CALLS, series: this.address && !kept ? 1 : null };
+        const query = { ...this.query, until_order: order, max: skip + PAGE_CALLS, series: kept ? null : 1 };
         const beginMs = Date.now();
         this.isBusy = true;
         this.failure = null;
@@ -63,8 +63,7 @@ export class Search {
             ]);
             if (signal.aborted) return;
             const calls = answer.calls.slice(skip);
-            const charts = kept ?? { series: answer.series ?? [], steps: answer.steps ?? [], ofClass: answer.class };
-            this.shown = { ...answer, calls, cursor, charts, states: state?.states ?? [], timer: state?.timers?.[0] };
+            this.shown = { ...answer, calls, cursor, charts: kept ?? answer, states: state?.states ?? [], timer: state?.timers?.[0] };
             this.generation += 1;
             this.hasNewer = newer != null;
             this.#knownMs = query.find ? onBoard(beginMs) : calls[0]?.at_ms ?? query.since ?? 0;

@@ -2,14 +2,14 @@
 // are steps.
 
 import { h, svg } from "./dom.js";
-import { choiceOf, choicesOf, stateWord } from "./values.js";
+import { choiceOf, fieldOf, stateWord } from "./values.js";
 import { exactly, number } from "./words.js";
 
 /** The width and height of a chart's own coordinates. The style sheet stretches it to its place. */
 const SIZE = 1000;
 
 /** One chart for each state, all with the same axis of time. The journal's gaps are shaded. */
-export function charts({ series, steps, ofClass }, gaps) {
+export function charts({ series, steps }, ofClass, gaps) {
     // An enum whose values are numbers is in both lists.
     const numbers = series.filter(({ name, points }) => points.length > 0 && !steps.some((other) => other.name === name));
     const drawn = [...steps.map((state) => levelsOf(state, ofClass)), ...numbers.map(rangeOf)];
@@ -17,7 +17,7 @@ export function charts({ series, steps, ofClass }, gaps) {
     const end = Math.max(...drawn.map(({ points }) => points.at(-1)[0]));
     if (end <= begin) return null;
     const shaded = gaps.filter((gap) => !gap.is_clock_step && gap.from_ms < end && gap.to_ms > begin);
-    return h("div.series", { key: "series" }, drawn.map((state) => chart(state, shaded, begin, end)));
+    return h("div.series", { key: "series" }, drawn.map((state) => chart({ ...state, name: fieldOf(ofClass, state.name)?.name ?? state.name }, shaded, begin, end)));
 }
 
 /** Describes the chart of a number. */
@@ -33,7 +33,7 @@ function rangeOf({ name, points }) {
 
 /** Describes the chart of a bool or an enum. Each of its values is a level, in the declared order from below. */
 function levelsOf({ name, points }, ofClass) {
-    const choices = choicesOf(ofClass, name) ?? [];
+    const choices = fieldOf(ofClass, name)?.choices ?? [];
     const labelOf = (value) => choiceOf(choices, value)?.label ?? stateWord(value);
     const words = points.map(([, value]) => labelOf(value));
     const order = new Set([...choices.map(({ label }) => label), "no", "yes", ...words]);

@@ -30,7 +30,7 @@ export function pairs(value, partsMax = PARTS_MAX) {
     ];
 }
 
-export const choicesOf = (ofClass, name) => ofClass?.fields.find(({ state }) => state === name)?.choices;
+export const fieldOf = (ofClass, name) => ofClass?.fields.find(({ state }) => state === name);
 
 /** Finds the choice of a bool or an enum that has this value in JSON. */
 export const choiceOf = (choices, plain) => choices?.find(({ value }) => JSON.stringify(value) === JSON.stringify(plain));
@@ -81,7 +81,7 @@ function firstOf(items, count) {
 }
 
 function partsOf(value, partsMax, word) {
-    if (value == null) return { parts: [["", "nothing"]], more: false };
+    if (value == null) return { parts: [["", word(null, "nothing")]], more: false };
     const { json, text, bytes: base64, call } = value;
     if (call) return { parts: [["", cut(call)]], more: false };
     if (text === "" && value.type !== STRING_TYPE) return { parts: [["", "no value"]], more: false };
@@ -91,7 +91,7 @@ function partsOf(value, partsMax, word) {
         return parts.length ? { parts, more: found.length > partsMax } : { parts: [["", Array.isArray(json) ? "an empty list" : "empty"]], more: false };
     }
     if (json == null && text == null) return { parts: [["", many(base64Length(base64 ?? ""), "byte")]], more: false };
-    return { parts: [["", word(json ?? text, text)]], more: value.is_cut };
+    return { parts: [["", word(plainOf(value), text)]], more: value.is_cut };
 }
 
 /** Yields an object's leaves with their paths, such as `hour mean`. An array counts as one leaf. */
@@ -115,6 +115,7 @@ function leafWord(part, word) {
 
 /** A state's bool is "yes" or "no", as in the cells of a table. */
 export function stateWord(part, text) {
+    if (part == null) return "None";
     if (part === true) return "yes";
     if (part === false) return "no";
     return typeof part === "number" && Math.abs(part) <= Number.MAX_SAFE_INTEGER ? number(part) : sentWord(part, text);

@@ -46,7 +46,7 @@ export default {
             h("p.small.soft.progress", { key: "progress", role: "status" },
                 isBusy ? "Searching …" : shown?.calls.length === 0 && "No recorded call matches.",
                 failure && [" ", h("span.need", failure.text), " ", h("button.plain", { onclick: failure.retry }, "Try again")]),
-            shown && [charts(shown.charts, shown.gaps), list(page)],
+            shown && [charts(shown.charts, classOf(page), shown.gaps), list(page)],
         ];
     },
 };
@@ -64,11 +64,12 @@ function start(page, fields) {
 }
 
 const title = (page) => (page.id == null ? `Calls of all ${nounOf()}s` : ["Why did ", h("span.asked", nameOf(page)), " do that?"]);
+const classOf = ({ type }) => search.shown.charts.classes?.[type];
 const forgotten = ({ since_ms: since }) => `Calls before ${exactly(since)} are not recorded.`;
 
 /** Offers the last change of each field, however many calls have followed it. */
-function fields({ states, charts: { ofClass } }, page) {
-    const all = ofClass ? fieldsOf(ofClass, []) : states;
+function fields({ states }, page) {
+    const all = classOf(page) ? fieldsOf(classOf(page), []) : states;
     return all.length > 0 && h("div", { key: "fields" },
         h("p.row.links", h("span.soft", "Last change of"), all.map((field) => lastChange.button(field, page))),
         all.map((field) => lastChange.show(field, page)));
@@ -153,7 +154,7 @@ function row(call, key, page, isOpen) {
             h("time", timeOfDay(at), h("small", day(at))),
             h("div", page.id == null && [h("strong", nameOf(call)), " "], call.batch_size > 1 && `a batch of ${number(call.batch_size)} messages, the last: `,
                 received(call), h("small", senderOf(call.from))),
-            h("div", first(changedParts(changes, search.shown.charts.ofClass), changeRow, "nothing changed")),
+            h("div", first(changedParts(changes, classOf(call)), changeRow, "nothing changed")),
             failed != null
                 ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
                 : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"),

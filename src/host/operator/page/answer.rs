@@ -18,7 +18,7 @@ use fogfun_web::files::PageFile;
 use fogfun_web::retained::{RetainedAccess, RetainedQuery, RetainedSearch};
 use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedIdsQuery};
-use fogfun_web::{access, answers, choices, columns};
+use fogfun_web::{access, answers, columns};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
@@ -105,9 +105,6 @@ async fn serve(
             shared.retained(query, RetainedAccess::TopicsOnly).await?
         }
         Route::Retained(query) => shared.retained(query, RetainedAccess::TopicsAndValues).await?,
-        Route::Charts { function_type, id, query } => {
-            shared.calls_with_charts(function_type, id, query).await?
-        }
         Route::SortedIds(query) => shared.sorted_ids(&query).await?,
         Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
@@ -161,29 +158,15 @@ impl PageState {
                 ids.splice(0..0, exact);
             }
             let mut answer = answers::answer(&request, reply, self.time())?;
-            if matches!(request, AdminRequest::IdList { .. }) {
+            let needs_classes = match &request {
+                AdminRequest::Why { query: Some(query), .. } => query.has_series,
+                other => matches!(other, AdminRequest::IdList { .. }),
+            };
+            if needs_classes {
                 self.add_types(&mut answer, &self.declarations().await);
             }
             return Ok(with_lacks(answer, &lacks));
         }
-    }
-
-    /// Returns the calls of an id with its charts and its class. The class says which fields have steps.
-    async fn calls_with_charts(
-        &self,
-        function_type: String,
-        id: String,
-        mut query: CallQuery,
-    ) -> Result<Value, ErrorResponse> {
-        let declared = self.declarations().await;
-        let class = answers::class(&declared, &function_type, &self.units);
-        query.stepped_states = choices::stepped_states(&declared, &function_type);
-
-        let request =
-            AdminRequest::Why { function_type: Some(function_type), id: Some(id), query: Some(query) };
-        let mut answer = self.answered(request).await?;
-        answer["class"] = class;
-        Ok(answer)
     }
 
     /// Searches the retained values. The node reads one page at a time, so records are handled in between.

@@ -2,7 +2,7 @@
 //! object applies the changes itself. If it does not answer, the request to it is withdrawn, and its states
 //! are edited directly. Only an object can run a call of its method.
 
-use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
+use fogfun_advice::table::{direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{
     Declarations, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
@@ -34,7 +34,7 @@ impl PageState {
         let has_type = |field: &Field| change.typename.as_ref().is_none_or(|given| *given == field.typename);
         let field = class.fields.iter().find(|field| field.state == place.name && has_type(field));
         let stored = self.stored(place).await?;
-        let held = stored.clone().or_else(|| field.and_then(default_of));
+        let held = stored.clone().or_else(|| field.and_then(Field::default_value));
         if change.was.is_some() && change.was != held.as_ref().and_then(text_of) {
             return Ok(conflict(held.as_ref()));
         }
@@ -50,7 +50,7 @@ impl PageState {
             body["warning"] = field.unchecked(&place.id, &why).into();
             return Ok((status, body));
         }
-        let now = self.stored(place).await?.or_else(|| default_of(field));
+        let now = self.stored(place).await?.or_else(|| field.default_value());
         match answer.error {
             Some(_) if answer.is_conflict => Ok(conflict(now.as_ref())),
             Some(error) => Err(bad(error)),
