@@ -50,9 +50,12 @@ impl NetworkFacts {
         self.shared_setting("boards").unwrap_or_default().split(',').filter_map(|it| it.parse().ok())
     }
 
-    /// Returns the interface on which the board could hold `address`. It prefers a cable.
+    /// Returns the interface on which the board could hold `address`. It prefers a cable, and then the own
+    /// address that keepalived already uses, because the order of an interface's addresses can change.
     pub(crate) fn interface_for(&self, address: Ipv4Addr) -> Option<&InterfaceAddress> {
-        self.interfaces.iter().filter(|it| it.has_in_subnet(address)).min_by_key(|it| it.is_wireless)
+        let in_use: Option<Ipv4Addr> = self.shared_setting("own").and_then(|own| own.parse().ok());
+        let candidates = self.interfaces.iter().filter(|it| it.has_in_subnet(address));
+        candidates.min_by_key(|it| (it.is_wireless, Some(it.address) != in_use))
     }
 
     fn shared_setting(&self, name: &str) -> Option<&str> {

@@ -216,6 +216,18 @@ fn a_cable_is_preferred_and_wifi_gets_a_warning() {
 }
 
 #[test]
+fn a_second_address_in_the_subnet_changes_nothing_whichever_comes_first() {
+    let mut boards = lan();
+    set_up(&mut boards);
+    boards[0].note("interface eth0 10.0.0.11/24 wired");
+    for _ in 0..2 {
+        boards[0].network.interfaces.reverse();
+        let shared = SharedAddress::new(&settings_for(&boards), &sharing(SHARED), &boards).unwrap();
+        assert!(boards.iter().all(|board| shared.is_set_up_on(board)));
+    }
+}
+
+#[test]
 fn the_survey_never_reports_the_shared_address_as_a_boards_own() {
     for reached_at in ["127.0.0.1", "10.0.0.1", "10.0.0.50"] {
         let code = format!(
