@@ -98,6 +98,23 @@ fn the_board_becomes_the_broker_and_keeps_the_devices_password_through_back() {
 }
 
 #[test]
+fn a_listener_of_the_application_keeps_the_user_devices_and_reports_no_removal() {
+    on_board(
+        r#"deploy 0 attic --listener
+        printf '%s\n' 'kind: fogfun.python.v1/app' 'spec: {file: app.py}' --- \
+            'kind: fogfun.mqtt.v1/broker' 'spec: {address: "mqtt://${BROKER:-localhost}"}' --- \
+            'kind: fogfun.mqtt.v1/listener' \
+            'spec: {address: 0.0.0.0, usersFile: devices-users, inFlightMax: 1000}' >module.yaml
+        "$FOGFUN" passwd --file devices-users devices <devices-password
+        for _ in first second; do
+            deploy 0
+            ! said remove || exit 1
+        done
+        mosquitto_pub -h 127.0.0.1 -u devices -P "$(<devices-password)" -q 1 -t test -n"#,
+    );
+}
+
+#[test]
 fn a_board_leaves_its_own_mosquitto_as_deploy_advises_and_without_a_warning() {
     on_board(
         r#"sed -i 's/import App,/import App, on,/' app.py

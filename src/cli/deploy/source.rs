@@ -100,6 +100,10 @@ impl ApplicationSource {
                 .files
                 .retain(|name, _| !application.user_lists.contains_key(name) && name != DEVICES_USERS);
         }
+        // A listener of the application's own that uses the list of `devices` keeps that user's password.
+        if application.devices_password.is_none() && application.user_lists.contains_key(DEVICES_USERS) {
+            before.files.remove(DEVICES_PASSWORD);
+        }
         // The module of a version fetched from a board is not parsed again, so the secret files that it names
         // are not recognised as secret.
         if self.packed.is_some() {
