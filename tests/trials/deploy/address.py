@@ -55,7 +55,8 @@ def services_at_one_address(user: User, guest: User, release: Path) -> None:
     user.expect("fogfun status --on attic", "cannot move to pi@cellar", code=4)
     for name in NAMES:
         user.type(f"ssh root@{name} systemctl stop fogfun-address")
-    user.expect("fogfun status --on attic", "devices cannot connect", code=4)
+    for command in ("status", "status --all", "status --json", "cluster status"):
+        user.expect(f"fogfun {command} --on attic", "devices cannot connect", code=4)
     guest.expect("cd; fogfun status --on pi@attic", "Devices cannot connect", "were not asked", code=4)
     user.expect("fogfun deploy", "holds the address")
     claim("status reports an address that no board holds, and deploy repairs it")

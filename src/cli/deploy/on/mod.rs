@@ -1,6 +1,7 @@
 //! The option `--on BOARD`: runs a command at the node of that board, in its service or its container.
 
 pub(crate) mod address;
+mod health;
 pub(crate) mod logs;
 
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
@@ -12,6 +13,7 @@ use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::BoardSelection;
+use self::health::HealthReport;
 use super::address::describe;
 use super::board::calls::ScriptCall;
 use super::board::facts::{BoardFacts, ClusterRole};
@@ -50,7 +52,21 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     };
 
     let (session, board) = BoardConnections::open(board)?;
-    let run = |board: &BoardFacts| session.run(board, &words, input_of(&command));
+    let Some(report) = HealthReport::from_command(&command) else {
+        return route(&session, board, target, &command, &words);
+    };
+    let address = session.check_address(&board);
+    report.with_address(address, || route(&session, board, target, &command, &words))
+}
+
+fn route(
+    session: &BoardConnections,
+    board: BoardFacts,
+    target: CommandRouting,
+    command: &Command,
+    words: &[&str],
+) -> Result<Exit, Failure> {
+    let run = |board: &BoardFacts| session.run(board, words, input_of(command));
     match target {
         CommandRouting::Named | CommandRouting::Files => run(&board),
         CommandRouting::Place => {
@@ -62,13 +78,13 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
             {
                 return Err(failure.into());
             }
-            session.run(&board, &with(&words, &[place]), ScriptStdin::None)
+            session.run(&board, &with(words, &[place]), ScriptStdin::None)
         }
-        CommandRouting::Advice => session.advise(&board, &words),
-        CommandRouting::Status => session.status(&board, &words),
+        CommandRouting::Advice => session.advise(&board, words),
+        CommandRouting::Status => session.status(&board, words),
         CommandRouting::Active => run(&session.active_or(board)?),
-        CommandRouting::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
-        CommandRouting::Journals => session.search_journals(&board, &words),
+        CommandRouting::LatestCalls => session.find_latest_calls(&session.active_or(board)?, words),
+        CommandRouting::Journals => session.search_journals(&board, words),
         CommandRouting::OneJournal => {
             session.name_other_journals(&board);
             run(&board)
@@ -231,25 +247,11 @@ impl BoardConnections {
     }
 
     fn status(&self, board: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
-        // The nodes do not know the shared address, and may say that all is well. So its problem comes first.
-        let address = self.check_address(board);
-        if let Err(problem) = &address {
-            print(&format!("{problem}\n"));
-        }
-
-        let mut exit = self.advise(board, words)?;
+        let exit = self.advise(board, words)?;
         // Only the active board knows of failing messages, so its status is shown too.
-        if let Ok(Some(active)) = self.active_beside(board) {
-            let of_active = show_status(&self.ssh, &active)?;
-            if exit == Exit::Done {
-                exit = of_active;
-            }
-        }
-
-        if let Ok(Some(row)) = &address {
-            print(row);
-        }
-        Ok(if exit == Exit::Done && address.is_err() { Exit::Degraded } else { exit })
+        let Ok(Some(active)) = self.active_beside(board) else { return Ok(exit) };
+        let of_active = show_status(&self.ssh, &active)?;
+        Ok(if exit == Exit::Done { of_active } else { exit })
     }
 
     /// Returns the row of `status` that names the holder, if the board or `deploy.conf` has a shared address.
