@@ -4,7 +4,7 @@ spec:
   functions: greeter/*
   urlPathTemplate: http://functions:8000/statefun
   # The name may resolve to a dead board for some seconds; short timeouts make the node try another. With this
-  # `connect`, the node also gives up an open connection to such a board after 3 s.
+  # `connect`, the node also gives up an open connection to such a board within 3 s.
   transport: { type: io.statefun.transports.v1/async, connect: 1s, call: 10s }
 ---
 kind: fogfun.mqtt.v1/ingress

@@ -22,8 +22,9 @@ use crate::connections::transfer::is_window_closed;
 /// The size of the read buffer that all connections share.
 pub(crate) const READ_BYTES: usize = 16 * 1024;
 
-/// An idle connection gets two keepalive probes in this time, so one lost packet does not break it.
-const SILENT_INTERVALS_MAX: u32 = 3;
+/// An idle connection gets two keepalive probes in this time, so one lost packet does not break it. At an
+/// interval of 1 s, a busy one gets three retransmissions in a LAN.
+const SILENT_INTERVALS_MAX: f64 = 2.5;
 
 /// The read buffer that all connections share. It holds no data across an await.
 pub(crate) type ScratchBuffer = Rc<RefCell<Vec<u8>>>;
@@ -112,8 +113,8 @@ impl Socket {
             loop {
                 // The kernel would also apply the timeout to a busy server that has not read a large request
                 // yet. Zero turns the timeout off.
-                let intervals = if is_window_closed(&stream) { 0 } else { SILENT_INTERVALS_MAX };
-                stream.set_user_timeout(interval * intervals);
+                let intervals = if is_window_closed(&stream) { 0.0 } else { SILENT_INTERVALS_MAX };
+                stream.set_user_timeout(interval.mul_f64(intervals));
                 Timer::after(interval).await;
             }
         }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use super::server::{Peer, Stream};
 use super::*;
 
-/// With this `connect`, the client ends a connection after 6 s of silence.
+/// With this `connect`, the client ends a connection after 5 s of silence.
 const CONNECT: Duration = Duration::from_secs(2);
 
 fn client() -> Client {
