@@ -195,9 +195,9 @@ fn damage_before_a_segment_without_an_intact_entry_is_reported() {
 }
 
 #[test]
-fn session_records_behind_a_corruption_are_kept() {
+fn the_newest_session_records_behind_a_corruption_are_kept() {
     let (disk, base, mut store) = written(4);
-    assert!(append(&mut store, vec![session_record(7)]));
+    assert!(append(&mut store, vec![session_record(6), session_record(7)]));
     assert!(append(&mut store, vec![frame(5)]));
     drop(store);
     let (name, offset, ..) = entries(&disk)[1].clone();

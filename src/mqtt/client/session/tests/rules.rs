@@ -261,6 +261,11 @@ fn a_crash_brings_back_no_handshake_whose_packet_id_was_reused() {
     restarted.publish_in(7, Qos::ExactlyOnce, true, "y");
     restarted.commit();
     assert_eq!(restarted.published.len(), 0);
+    let is_deletion = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
+        value.is_none() && matches!(Key::decode(key).unwrap(), Key::Accepted { number: 0, .. })
+    };
+    assert!(restarted.log.iter().any(is_deletion));
+
     let again = Bench::recover(ingress(), SessionStart::Resume, restarted.log);
     assert_eq!((again.session.inbound.window.count(), again.session.status().accepted_unfinished), (1, 1));
 }
