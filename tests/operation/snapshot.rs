@@ -431,7 +431,7 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
 }
 
 #[test]
-fn a_timer_leaves_the_snapshots_of_other_nodes_alone() {
+fn keep_leaves_the_snapshots_of_other_nodes_alone() {
     let directory = scratch("snapshots");
     let foreign = directory.path().join("fogfun-2020-01-01T00:00:00.000Z-0000000000000001.snapshot");
     std::fs::write(&foreign, "the oldest snapshot, but of another node").unwrap();

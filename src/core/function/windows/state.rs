@@ -25,7 +25,7 @@ pub(super) const STEPS_MAX: i64 = 300;
 /// this.
 pub(super) const AHEAD_MS_MAX: i64 = DAY_MS;
 
-/// A timer that fires more than this late is assumed to have waited through a downtime. Chosen.
+/// A timer that fires more than this late is assumed to have waited through a downtime.
 const OVERDUE_MS: i64 = 10_000;
 
 /// How long a window's timer waits for delayed readings before it closes the window. It covers a broker's
@@ -37,7 +37,6 @@ pub(super) const GRACE_MS: i64 = 120_000;
 const TIMER_SLACK_MS: i64 = 1_000;
 
 /// If the node's clock is set back by at most this much, readings without a timestamp do not become late.
-/// Chosen.
 const SET_BACK_MS_MAX: i64 = 60_000;
 
 /// The windows of one id.

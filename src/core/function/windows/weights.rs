@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::function::windows::open_window::Open;
 
 /// How many readings an id keeps, so that a delayed reading can be sorted in. They use about 400 bytes.
-/// Chosen.
 const RECENT_MAX: usize = 16;
 
 /// An id's latest readings as (time, value) pairs, sorted by time.

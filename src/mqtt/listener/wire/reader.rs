@@ -350,7 +350,7 @@ const AUTH: u8 = 0xF0;
 /// The bits for DUP and QoS in the first byte of a PUBLISH.
 const DUP_AND_QOS: u8 = 0b1110;
 const DUP_WITH_QOS_0: u8 = 0b1000;
-/// The most topic aliases that one connection may define (chosen; Mosquitto allows 10).
+/// The most topic aliases that one connection may define. That is more than the 10 of Mosquitto.
 pub(super) const ALIASES_MAX: u8 = 16;
 /// The most bytes that the aliased topics of one connection may total (chosen: 256 for each).
 const ALIAS_BYTES_MAX: usize = 4 * 1024;
