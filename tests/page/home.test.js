@@ -67,7 +67,7 @@ async function findsTheSwitch(page, address) {
     await page.goto(`${address}#ids/home/washer/main`);
     await page.getByRole("link", { name: "Objects", exact: true }).waitFor();
     await page.getByRole("button", { name: "heating", exact: true }).click();
-    await page.locator(".history", { hasText: /Last changed at .*heating no → yes.*received measured 1800, from tele\/washer\/main/ }).waitFor();
+    await page.locator(".history", { hasText: /Last recorded change at .*heating no → yes.*received measured 1800, from tele\/washer\/main/ }).waitFor();
     assert.equal(await page.locator(".history .need").count(), 0, "the journal has no gap");
     await sees(page, "5 calls without any effect");
     await inspect(page, "object");
@@ -125,6 +125,7 @@ async function corrects(page, address, name, labels) {
     for (const label of labels) {
         await page.getByRole("button", { name: `Edit ${name}` }).click();
         const choice = page.getByRole("combobox", { name: `New value of ${name}` });
+        await choice.waitFor();
         assert.deepEqual(new Set(await choice.locator("option").allTextContents()), new Set(labels));
         await choice.selectOption({ label });
         await inspect(page, "choice");
