@@ -545,7 +545,7 @@ promise("a field's last change has its cause, and says what may have followed it
     board.why = (type, id, query) => (query.last_change ? { ...answers[query.last_change], since_ms: NIGHT } : why(type, id, query));
     await open("#ids/home/meter/house");
     await page.getByRole("button", { name: "watts", exact: true }).click();
-    await sees(page, "Last changed at");
+    await sees(page, "Last recorded change at");
     const told = /It expired at .* It was 5.*watts 4 → 5Caused by.* received 5, from clock.* clock received false, from <b>tick<\/b>It may have changed in a gap.*a crash/;
     assert.match(await page.locator(".history").textContent(), told);
     assert.deepEqual((await page.evaluate(faults, CONTRAST_MIN)).faint, []);
@@ -578,15 +578,15 @@ for (const view of ["ids", "why"]) {
     });
 }
 
-promise("a last change says if the field has been edited since, and has the field's own name", { day: "quiet" }, async ({ board, page, open }) => {
-    recordChanges(board, [{ name: "tap", state: "valve", default: of(false) }]);
-    board.journal = [writing("valve", of(false), of(true))];
-    await open("#ids/home/meter/house");
+promise("a change and an expiry have the field's own name, and that of its value", { day: "quiet" }, async ({ board, page, open }) => {
+    recordChanges(board, [{ name: "tap", state: "valve", default: of(1), choices: [{ label: "SHUT", value: 1 }, { label: "OPEN", value: 2 }] }]);
+    board.journal = [writing("valve", of(1), of(2))];
+    const why = board.why.bind(board);
+    board.why = (...request) => ({ ...why(...request), expired: [{ name: "valve", at_ms: NIGHT, was: of(2) }] });
+    await open("#why/home/meter/house");
+    await sees(page, "tap has expired. It was OPEN.");
     await page.getByRole("button", { name: "tap", exact: true }).click();
-    await page.locator(".history", { hasText: "tap no → yes" }).waitFor();
-    await sees(page, "It has changed since.");
-    board.ids.get("home/meter/house").states.set("valve", of(true));
-    await page.getByText("It has changed since.").waitFor({ state: "detached" });
+    await page.locator(".history", { hasText: /It was OPEN.*tap SHUT → OPEN/ }).waitFor();
 });
 
 promise("an enum with numbers has its name in the table and the calls", { day: "quiet" }, async ({ board, page, open }) => {

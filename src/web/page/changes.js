@@ -5,7 +5,7 @@ import { explain, get, pathOf } from "./api.js";
 import { causeRow, changedParts, changeRow } from "./calls.js";
 import { h } from "./dom.js";
 import { COMMIT_MS_MAX, SEARCH_MS_MAX } from "./search.js";
-import { inState } from "./values.js";
+import { inState, labelled } from "./values.js";
 import { ago, exactly, now, saySentence } from "./words.js";
 
 /** The most changed parts of a structure that are shown. */
@@ -73,7 +73,7 @@ export function show(field, page) {
 function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }) {
     const gap = gaps.find(({ is_clock_step: isClockStep }) => !isClockStep);
     return [
-        expiry && h("p", `It expired at ${exactly(expiry.at_ms)}. It was ${inState(expiry.was)}.`),
+        expiry && h("p", `It expired at ${exactly(expiry.at_ms)}. It was ${inState(labelled(expiry.was, field.choices))}.`),
         call
             ? changeOf(field, call)
             : h("p", since == null ? "This board has no journal." : `No change of ${field.label ?? field.name} is recorded since ${exactly(since)}.`),
@@ -83,11 +83,8 @@ function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }
 
 function changeOf(field, call) {
     const changes = call.changes.filter((change) => change.name === field.name && !change.is_unchanged);
-    const written = changes[0]?.now;
     return [
-        field.current && written && !written.is_cut && written.text !== field.current.text
-            && h("p.need", "It has changed since. An edit is not always recorded."),
-        h("p", h("strong", `Last changed at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
+        h("p", h("strong", `Last recorded change at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
         changes.length
             ? changedParts(changes, { fields: [field] }).slice(0, PARTS_MAX).map(changeRow)
             : h("p.soft", "The call wrote too many states to show this one."),

@@ -125,7 +125,7 @@ function stateRow(state, page) {
             note),
         !entries && page.mayChange && h("button.plain.small",
             { "aria-label": `Edit ${label}`, "data-path": path, onclick: () => edit(path, state, page) }, "Edit"),
-        lastChange.show({ ...state, current: value }, page));
+        lastChange.show(state, page));
 }
 
 function tableOf({ entries, is_all: isAll }, path, page) {

@@ -6,7 +6,7 @@ import * as lastChange from "./changes.js";
 import { Search } from "./search.js";
 import { charts } from "./series.js";
 import { fieldsOf } from "./table.js";
-import { inFull, inState, inWords } from "./values.js";
+import { fieldOf, inFull, inState, inWords, labelled } from "./values.js";
 import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, tidied, timeOfDay, typeName, until, way } from "./words.js";
 
 const NO_FILTER = { since: "", until: "", find: "" };
@@ -99,7 +99,7 @@ function list(page) {
     const rows = [
         ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null), call]),
         ...gaps.filter((gap) => gap.newer_calls >= cursor.skip).map((gap) => [gap.newer_calls - cursor.skip - 0.5, gapRow(gap)]),
-        ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state)]),
+        ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state, fieldOf(classOf(page), state.name))]),
     ];
     const earlier = async () => {
         await search.loadEarlier();
@@ -120,7 +120,8 @@ const gapRow = ({ from_ms: from, to_ms: to, cause, is_clock_step: isClockStep })
     ? h("p.gap", `The clock was set from ${exactly(from)} to ${exactly(to)}.`)
     : h("p.gap", h("strong", `Gap from ${exactly(from)} to ${exactly(to)}: `), saySentence(cause)));
 
-const expiryRow = (state) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", placeOf(state)), " has expired. It was ", inState(state.was), ".");
+const expiryRow = (state, field) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", field?.name ?? placeOf(state)),
+    " has expired. It was ", inState(labelled(state.was, field?.choices)), ".");
 
 /** Summarises whether the id works, with links to the next steps. */
 function answer(page, calls) {
