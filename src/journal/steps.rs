@@ -46,7 +46,7 @@ impl StepsBuilder {
         }
     }
 
-    /// Handles a gap in the journal. It may hide a call that has renewed a state after its last recorded write.
+    /// Handles a gap in the journal, which may hide a call that has renewed a state.
     pub(super) fn on_gap(&mut self) {
         self.known_until_ms = 0;
     }
