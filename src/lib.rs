@@ -255,7 +255,7 @@ pub mod reference_of_handlers {}
 #[cfg(doc)]
 pub mod reference_of_objects {}
 
-// Deprecated paths. `tests/released/6b05614` checks that programs which use them still compile.
+// Deprecated paths.
 
 #[doc(hidden)]
 #[deprecated = "its names are in `fogfun::value`"]

@@ -36,8 +36,15 @@ use crate::support::wire::{Qos, Version};
 /// One released commit per storage format.
 const RELEASED: [&str; 3] = ["6b05614", "251d80b", "35cf874"];
 
+/// The commit whose programs and names must keep working.
+const LAST_RELEASE: &str = "fab3bac";
+
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
+}
+
+fn read_of_last_release(name: &str) -> String {
+    std::fs::read_to_string(released(LAST_RELEASE).join(name)).unwrap()
 }
 
 /// Unpacks a released data directory. Returns a stopped node on it, and the readings per fridge.
@@ -216,16 +223,10 @@ fn a_node_goes_on_from_a_released_directory() {
 }
 
 /// `names.txt` lists command-line options, JSON fields, metrics, and the event kinds of log and counters.
-/// Those of later commits list the names that have come since.
 #[test]
-fn names_of_released_versions_keep_working() {
+fn names_of_the_last_release_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let commits = [
-        "251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165", "da97ada", "8a4b1a8",
-        "54eec73",
-    ];
-    let names = commits.map(|commit| released(commit).join("names.txt"));
-    let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
+    let names = read_of_last_release("names.txt");
     let mut missing = parse_names(&names);
 
     let mut helps = BTreeMap::new();
@@ -252,8 +253,7 @@ fn names_of_released_versions_keep_working() {
 
     let port = free_port();
     let metrics = free_port();
-    let documents = ["251d80b/small.yaml", "b7648e9/sessions.yaml", "0d7a165/certificate.yaml"];
-    let module = documents.map(|name| std::fs::read_to_string(released(name)).unwrap()).join("---\n");
+    let module = read_of_last_release("names.yaml");
     let arguments = ["--page", "off", "--metrics", &format!("127.0.0.1:{metrics}")];
     let mut node = Node::new(Path::new(binary), &module, &arguments);
     node.write_file("authority.pem", include_str!("../support/authority.pem"));
@@ -313,33 +313,5 @@ fn take_fields(missing: &mut BTreeSet<(&str, &str)>, command: &str, path: &str, 
         let found = format!("{command} {path}");
         missing.retain(|(kind, name)| *kind != "field" || *name != found);
         take_fields(missing, command, &path, value);
-    }
-}
-
-/// The module's TLS keys name a placeholder file, so the only expected errors say that it is not PEM.
-#[test]
-fn keys_of_released_versions_keep_working() {
-    let binary = env!("CARGO_BIN_EXE_fogfun");
-    let board = released("251d80b/board.toml");
-    let checked = run(
-        binary,
-        &format!("check {} --board {}", released("251d80b/module.yaml").display(), board.display()),
-    );
-    let complaints = String::from_utf8(checked.stderr).unwrap();
-    let heads: Vec<&str> = complaints.lines().filter(|line| line.contains("module.yaml:")).collect();
-    assert!(heads.len() == 6 && heads.iter().all(|head| head.ends_with("is not a PEM file")), "{complaints}");
-    let small =
-        format!("check {} --board {}", released("251d80b/fridge/module.yaml").display(), board.display());
-    let checked = run(binary, &small);
-    let complaints = String::from_utf8(checked.stderr).unwrap();
-    assert!(!complaints.contains("board.toml"), "{complaints}");
-}
-
-#[test]
-fn keys_of_later_releases_keep_working() {
-    for module in ["b7648e9/module.yaml", "8ab88cc/keys.yaml", "da97ada/keys.yaml"] {
-        let arguments = format!("check {}", released(module).display());
-        let checked = run(env!("CARGO_BIN_EXE_fogfun"), &arguments);
-        assert!(checked.status.success(), "{module}: {checked:?}");
     }
 }

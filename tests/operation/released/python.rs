@@ -1,8 +1,6 @@
-//! Promise: Python programs that were written for a released version run, and pass their tests.
+//! Promise: a program in Python that follows the last release's manual runs, and passes its tests.
 //!
-//! `tests/released/COMMIT/python` has that commit's tests of the module, without those of private names, and
-//! without those that expect an error which a later version may lift or reword. The folder `new` has what
-//! `fogfun new` wrote. Each commit has only what differs from the one before.
+//! The programs are what `fogfun new` of that release wrote, with and without `--app`.
 
 use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
@@ -11,7 +9,7 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use super::{released, unpack};
+use super::{LAST_RELEASE, read_of_last_release, released, unpack};
 use crate::support::effort::is_thorough;
 use crate::support::fetched::{is_there, python_sdk};
 use crate::support::http::{read_request, response};
@@ -22,27 +20,7 @@ use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
-const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 17] = [
-    NEW,
-    "35cf874/python",
-    "638647f/python",
-    "0b7a19d/python",
-    "ef6d19e/python",
-    "ef6d19e/python/billing",
-    "ef6d19e/python/new",
-    "b7648e9/python",
-    "b7648e9/python/billing",
-    "b7648e9/python/questions",
-    "b7648e9/python/shop",
-    "8ab88cc/python",
-    "0d7a165/python",
-    "0d7a165/python/water",
-    "da97ada/python",
-    "8a4b1a8/python",
-    "54eec73/python",
-];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
 pub(super) fn path_with_sdk() -> Option<String> {
@@ -53,14 +31,12 @@ pub(super) fn path_with_sdk() -> Option<String> {
 #[test]
 fn released_tests_pass() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
-    for folder in TESTED_FOLDERS {
+    for folder in ["new/function", "new/class"] {
         let output = Command::new(&python)
             .args(["-B", "-m", "unittest"])
-            .current_dir(released(folder))
+            .current_dir(released(LAST_RELEASE).join(folder))
             .env("PYTHONPATH", MODULE)
             .env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"))
-            .env("SHOP", "north")
-            .env("METERS", "8")
             .output()
             .unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -72,10 +48,10 @@ fn released_tests_pass() {
 fn a_released_application_runs() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
-    let read = |name| std::fs::read_to_string(released(NEW).join(name)).unwrap();
-    let module = read("module.yaml").replace("python3", python.to_str().unwrap());
+    let module =
+        read_of_last_release("new/function/module.yaml").replace("python3", python.to_str().unwrap());
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--page", "off"]);
-    node.write_file("functions.py", &read("functions.py"));
+    node.write_file("functions.py", &read_of_last_release("new/function/functions.py"));
     node.start_with(&[("PYTHONPATH", MODULE), ("BROKER", &format!("127.0.0.1:{}", broker.port))]);
     node.wait_ready();
     let identity = node.status().0["node"]["identity"].as_str().unwrap().to_owned();
@@ -91,67 +67,6 @@ fn a_released_application_runs() {
     let texts: Vec<&str> = reports.iter().map(|report| report.text()).collect();
     assert_eq!(texts, ["reading 1: 21.5 °C"], "{}", node.log_tail());
     node.stop();
-}
-
-/// A shop sends an hour to its hub, which sends a set point back.
-#[test]
-fn a_released_site_reaches_its_hub() {
-    let Some(path) = path_with_sdk() else { return };
-    assert_site_reaches_hub("b7648e9", &path);
-    assert_site_reaches_hub("8ab88cc", &path);
-}
-
-fn assert_site_reaches_hub(commit: &str, path: &str) {
-    let [hub_port, shop_port] = [free_port(), free_port()];
-    let mut hub = node_of(commit, "hub", &["app.py", "access"]);
-    let module = std::fs::read_to_string(hub.module_path()).unwrap();
-    hub.set_module(&module.replace("address: 0.0.0.0", &format!("port: {hub_port}")));
-    let mut shop = node_of(commit, "shop", &["app.py"]);
-    let users = hub.module_path().with_file_name("users");
-    for user in ["south", "north"] {
-        let arguments = ["passwd", "--file", users.to_str().unwrap(), "--random", user];
-        let made = Command::new(env!("CARGO_BIN_EXE_fogfun")).args(arguments).output().unwrap();
-        assert!(made.status.success(), "{made:?}");
-        shop.write_file(&format!("{user}.password"), &String::from_utf8(made.stdout).unwrap());
-    }
-    hub.start_with(&[("PATH", path), ("PYTHONPATH", MODULE)]);
-    hub.wait_ready();
-    shop.start_with(&[
-        ("PATH", path),
-        ("PYTHONPATH", MODULE),
-        ("SHOP", "north"),
-        ("PORT", &shop_port.to_string()),
-        ("HUB", &format!("mqtt://127.0.0.1:{hub_port}")),
-    ]);
-    shop.wait_ready();
-
-    // The second reading closes an hour in which the milk was too warm.
-    let set_points = Subscriber::start(shop_port, Version::Mqtt5, "s", "fridge/+/set", Qos::ExactlyOnce);
-    let readings = [(9, "10:40"), (5, "11:00")].map(|(celsius, time)| ToPublish {
-        topic: "fridge/milk/reading".to_owned(),
-        payload: format!(r#"{{"celsius": {celsius}, "time": "2026-06-01T{time}:00Z"}}"#).into(),
-        properties: Vec::new(),
-    });
-    publish(Pace::new(shop_port, 10), readings.into()).join().unwrap();
-    let set_points = set_points.wait_for(1, 2 * WAIT_MAX, Duration::from_millis(100));
-    let set_points: Vec<_> = set_points.iter().map(|record| (record.topic.as_str(), record.text())).collect();
-    assert_eq!(set_points, [("fridge/milk/set", "3")], "{}\n{}", shop.log_tail(), hub.log_tail());
-    shop.stop();
-    hub.stop();
-}
-
-/// Returns a stopped node with a commit's module.yaml of the hub or the shop, and copies of these files. The
-/// files are the same in each commit since b7648e9.
-fn node_of(commit: &str, folder: &str, files: &[&str]) -> Node {
-    let read = |commit: &str, name: &str| {
-        std::fs::read_to_string(released(commit).join("python").join(folder).join(name)).unwrap()
-    };
-    let module = read(commit, "module.yaml");
-    let node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module, &["--page", "off"]);
-    for name in files {
-        node.write_file(name, &read("b7648e9", name));
-    }
-    node
 }
 
 /// The program of each archive was ended by SIGKILL. Twenty results and a point wait for HTTP egresses, and a

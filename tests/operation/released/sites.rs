@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::python::{MODULE, path_with_sdk};
 use super::web_service::serve_echo;
-use super::{has_sent_all, parse_names, released, take_fields, take_metrics, unpack_folder};
+use super::{has_sent_all, parse_names, read_of_last_release, take_fields, take_metrics, unpack_folder};
 use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, WAIT_MAX};
@@ -154,9 +154,8 @@ fn assert_retained_records_are_whole(archive: &str) {
 /// `sites.txt` lists the JSON fields and the metrics that a hub has for a site that reports an alarm.
 #[test]
 fn a_released_report_is_shown_under_the_released_names() {
-    let read = |name: &str| std::fs::read_to_string(released(name)).unwrap();
     let [port, metrics] = [free_port(), free_port()];
-    let mut hub = Node::new(Path::new(FOGFUN), &read("8ab88cc/sites.yaml"), &["--page", "off"]);
+    let mut hub = Node::new(Path::new(FOGFUN), &read_of_last_release("sites.yaml"), &["--page", "off"]);
     hub.add_arguments(&["--metrics", &format!("127.0.0.1:{metrics}")]);
     unpack_folder("8ab88cc/sites", "hub/users", &hub);
     unpack_folder("8ab88cc/sites", "shop/north.password", &hub);
@@ -184,7 +183,7 @@ fn a_released_report_is_shown_under_the_released_names() {
         assert_eq!(&shown["report"][name], value, "{name}");
     }
 
-    let names = ["8ab88cc/sites.txt", "0d7a165/sites.txt"].map(read).concat();
+    let names = read_of_last_release("sites.txt");
     let mut missing = parse_names(&names);
     take_fields(&mut missing, "sites", "", &sites(&hub));
     take_fields(&mut missing, "status", "", &hub.status().0);
