@@ -1,5 +1,7 @@
 //! Sizes the batches of InfluxDB points. A failed request may halve the next batch, and a success doubles it.
 
+use fogfun_core::limits::Limit;
+
 use super::lanes::RecordDisposition;
 use super::outcome::{FailureCause, RequestOutcome};
 use super::record::NumberedRecord;
@@ -18,7 +20,7 @@ impl AdaptiveBatcher {
         self.sent = 0;
         let mut body = Vec::new();
         for (_, point) in points.take(self.points_max) {
-            if self.sent > 0 && body.len() + point.body.len() > BYTES_MAX {
+            if self.sent > 0 && body.len() + point.body.len() > BYTES_MAX.get() {
                 break;
             }
             body.extend_from_slice(&point.body);
@@ -57,4 +59,4 @@ impl AdaptiveBatcher {
 const POINTS_MAX: usize = 5_000;
 /// The largest body, in bytes, unless it contains a single point. Chosen: half of what nginx accepts by
 /// default.
-const BYTES_MAX: usize = 512 * 1024;
+const BYTES_MAX: Limit<usize> = Limit { real: 512 * 1024, tiny: 4 * 1024 };

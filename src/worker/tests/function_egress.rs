@@ -1,6 +1,7 @@
 //! An output to a function in a worker, without threads or programs. The numbers H1 to H24 are those of the
 //! crash schedules in docs/internals/protocols/http-egress.md.
 
+use std::cell::RefCell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -324,6 +325,41 @@ fn h20_a_refusal_makes_one_dead_letter_and_the_others_arrive_in_order() {
         assert_eq!(rig.dead_letters().len(), 1);
         assert_eq!(rig.status().published, 12);
     }
+}
+
+/// Sends 600 results in batches of up to 50, and returns the size of each call.
+fn call_sizes(is_bad: impl Fn(&usize) -> bool) -> Vec<usize> {
+    let mut rig = Rig::new("batch: 50");
+    rig.commit(0..600);
+    let sizes = RefCell::new(Vec::new());
+    let written = rig.serve(0, |values| {
+        sizes.borrow_mut().push(values.len());
+        if values.iter().any(&is_bad) { refused() } else { DeliveryOutcome::Returned }
+    });
+
+    assert_eq!(written, Vec::from_iter((0..600).filter(|value| !is_bad(value))));
+    sizes.into_inner()
+}
+
+#[test]
+fn h20_frequent_refusals_do_not_each_cost_a_search_of_the_full_batch() {
+    let offered: usize = call_sizes(|value| value % 10 == 3).iter().sum();
+    assert!(offered < 4 * 600, "the function has got {offered} results");
+}
+
+#[test]
+fn h20_the_batches_grow_back_to_their_full_size_after_refusals() {
+    let sizes = call_sizes(|value| *value < 20);
+    let last_single = sizes.iter().rposition(|size| *size == 1).unwrap();
+    assert_eq!(sizes[last_single..][..8], [1, 2, 4, 8, 16, 32, 50, 50]);
+}
+
+#[test]
+fn a_result_that_does_not_fit_into_a_call_is_in_the_next() {
+    let mut rig = Rig::new("batch: 500");
+    rig.commit(0..200);
+    assert!(rig.values().len() < 200, "the limit on bytes cuts the batch");
+    assert_eq!(rig.serve(0, accept), all(0..200));
 }
 
 #[test]

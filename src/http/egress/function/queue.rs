@@ -11,6 +11,9 @@
 //!           6       fails alone: a refusal makes it a dead letter, and any other failure is retried
 //!             7 8 9 …
 //! ```
+//! Refused records tend to come in groups, and a search costs more the larger its first batch is. So each
+//! refused record halves the size of the next batches, and each full batch that is accepted doubles it again.
+//!
 //! Invariant: the records of the running call are the first ones of the queue, as far as they are left.
 
 use std::collections::VecDeque;
@@ -18,13 +21,16 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::queue::shrink;
+use fogfun_core::limits::Limit;
 
 use crate::egress::lanes::{REFUSALS_MAX, RETRY_BACKOFF};
 use crate::egress::record::{NumberedRecord, QueuedRecord};
 
 pub(super) struct DeliveryQueue {
     records: VecDeque<NumberedRecord>,
+    /// The most records in the next call. It is less than `batch_max` only after refusals.
     batch: usize,
+    batch_max: usize,
     running: Option<RunningCall>,
     /// The number of the last record in the last call that failed.
     last_suspect: Option<u64>,
@@ -84,10 +90,11 @@ pub(super) struct FailureStreak {
 }
 
 impl DeliveryQueue {
-    pub(super) fn new(batch: usize, spacing: Duration) -> Self {
+    pub(super) fn new(batch_max: usize, spacing: Duration) -> Self {
         Self {
             records: VecDeque::new(),
-            batch,
+            batch: batch_max,
+            batch_max,
             running: None,
             last_suspect: None,
             streak: None,
@@ -122,7 +129,7 @@ impl DeliveryQueue {
 
         let mut json = Vec::new();
         for (number, record) in self.records.iter().take(count_max) {
-            if !json.is_empty() && json.len() + record.body.len() > CALL_BYTES_MAX {
+            if !json.is_empty() && json.len() + record.body.len() > CALL_BYTES_MAX.get() {
                 break;
             }
             json.push(if json.is_empty() { b'[' } else { b',' });
@@ -146,6 +153,9 @@ impl DeliveryQueue {
         let reason = match outcome {
             DeliveryOutcome::Returned => {
                 self.refusals = 0;
+                if count >= self.batch {
+                    self.batch = (2 * self.batch).min(self.batch_max);
+                }
                 return CallEnd::Delivered(self.finish(count));
             }
             DeliveryOutcome::Refused(_) if count > 1 => {
@@ -154,6 +164,7 @@ impl DeliveryQueue {
             }
             DeliveryOutcome::Refused(error) if self.refusals < REFUSALS_MAX => {
                 self.refusals += 1;
+                self.batch = self.batch.div_ceil(2);
                 return CallEnd::Refused(
                     self.finish(1).remove(0),
                     format!("the function refused it: {error}"),
@@ -270,4 +281,4 @@ pub(super) enum CallMembership {
 
 /// A call takes no further result beyond this many bytes. The node and the function each hold a copy. It is
 /// the default limit of a reply, so a proxy in front of replicas already passes that much.
-const CALL_BYTES_MAX: usize = 512 * 1024;
+const CALL_BYTES_MAX: Limit<usize> = Limit { real: 512 * 1024, tiny: 4 * 1024 };
