@@ -47,6 +47,11 @@ impl Draw {
         self.one_of(name, &[1, page - 1, page, page + 1, page + page / 2, 2 * page, 2 * page + 1])
     }
 
+    /// Draws how many steps the broker's packets need to reach the node of a `Linked`.
+    pub(super) fn delay_steps(&mut self) -> usize {
+        self.one_of("steps of delay", &[0, 1, 3, 8])
+    }
+
     pub(super) fn workers(&mut self) -> usize {
         self.number("workers", 1..=3)
     }

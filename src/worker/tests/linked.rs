@@ -1,6 +1,6 @@
 //! A [`Bench`] whose MQTT sessions reach a broker, at which a peer publishes and hears all records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub(super) struct Linked {
     pub(super) discards: usize,
     /// Whether the link loses all that the node sends, while the broker's packets still arrive.
     pub(super) is_one_way: bool,
+    /// How many steps the broker's packets need to reach the node. They keep their order.
+    pub(super) delay_steps: usize,
     /// Whether the broker ignores each PUBLISH with QoS 2.
     pub(super) ignores_qos_2: bool,
     /// Whether the broker ignores each write that begins with a PUBREL.
@@ -54,7 +56,14 @@ struct Socket {
     connector: ConnectorIndex,
     connection: ConnectionNumber,
     client_id: String,
-    unread: Vec<Bytes>,
+    unread: VecDeque<UnreadBytes>,
+}
+
+/// One write of the broker.
+struct UnreadBytes {
+    bytes: Bytes,
+    /// The steps until it reaches the node.
+    steps_left: usize,
 }
 
 pub(super) fn application(yaml: &str, functions: Module) -> Arc<Application> {
@@ -77,6 +86,7 @@ impl Linked {
             connections_max: 0,
             discards: 0,
             is_one_way: false,
+            delay_steps: 0,
             ignores_qos_2: false,
             ignores_pubrel: false,
             closes_at_refusal: false,
@@ -201,19 +211,30 @@ impl Linked {
                 BrokerOutput::Transmit { connection: PEER, bytes } => self.heard.extend(publishes(&bytes)),
                 BrokerOutput::Transmit { connection, bytes } => {
                     if let Some(socket) = self.sockets.get_mut(&connection) {
-                        socket.unread.push(bytes);
+                        socket.unread.push_back(UnreadBytes { bytes, steps_left: self.delay_steps });
                     }
                 }
                 BrokerOutput::Close { connection } => self.disconnect(connection),
             }
         }
+        self.deliver_to_node() || has_moved
+    }
+
+    /// Hands the node what has reached it, and moves the rest on by a step. Returns whether anything moved.
+    fn deliver_to_node(&mut self) -> bool {
+        let mut has_moved = false;
         let mut inputs = Vec::new();
         for Socket { connector, connection, unread, .. } in self.sockets.values_mut() {
-            if !self.paused.contains(connector) {
-                let connection = *connection;
-                inputs.extend(unread.drain(..).map(|bytes| (*connector, connection, bytes)));
+            let is_reading = !self.paused.contains(connector);
+            while let Some(arrived) = unread.pop_front_if(|it| is_reading && it.steps_left == 0) {
+                inputs.push((*connector, *connection, arrived.bytes));
+            }
+            for delayed in unread.iter_mut().filter(|it| it.steps_left > 0) {
+                delayed.steps_left -= 1;
+                has_moved = true;
             }
         }
+
         for (connector, connection, bytes) in inputs {
             has_moved = true;
             self.tell_node(connector, ConnectorInput::Received { connection, bytes });
@@ -228,7 +249,8 @@ impl Linked {
             }
             SocketRequest::Connect { connection } => {
                 self.last_socket += 1;
-                let socket = Socket { connector, connection, client_id: String::new(), unread: Vec::new() };
+                let socket =
+                    Socket { connector, connection, client_id: String::new(), unread: VecDeque::new() };
                 self.sockets.insert(self.last_socket, socket);
                 self.connections_max = self.connections_max.max(self.sockets.len());
                 self.tell_broker(BrokerInput::Accepted { connection: self.last_socket });

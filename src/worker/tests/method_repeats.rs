@@ -13,6 +13,7 @@ use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 
 use super::bench::*;
+use super::draw::rounds;
 use super::linked::Linked;
 
 const MESSAGE_ID: &str = ", messageId: {jsonPointer: /n, scope: method, remembered: 2}";
@@ -103,11 +104,29 @@ impl ShopAtBroker {
 
     /// Publishes a record for each message id, and returns how many of them the method gets.
     fn sell(&mut self, message_ids: Range<u32>) -> usize {
+        self.publish(message_ids);
+        self.site.live();
+        self.ear.take().len()
+    }
+
+    /// Passes the records to the broker. None of them crosses the link yet.
+    fn publish(&mut self, message_ids: Range<u32>) {
         for message_id in message_ids {
             self.site.publish_with_qos_1("tills", format!(r#"{{"till": "a", "n": {message_id}}}"#));
         }
-        self.site.live();
-        self.ear.take().len()
+    }
+
+    fn step(&mut self, steps: usize) {
+        for _ in 0..steps {
+            self.site.step();
+        }
+    }
+
+    /// Replaces a link that has lost the node's packets, so that the broker resends its records.
+    fn replace_link(&mut self) {
+        self.site.cut();
+        self.site.is_one_way = false;
+        self.site.reconnect();
     }
 }
 
@@ -218,6 +237,50 @@ fn a_backlog_whose_acknowledgements_were_lost_counts_once() {
         shop.site.reconnect();
         assert_eq!(shop.sell(1200..1210), 10);
         assert_eq!(shop.site.bench.counter(0, "records-repeated"), 1200);
+    }
+}
+
+#[test]
+fn a_pingresp_confirms_only_the_acknowledgements_before_its_pingreq() {
+    let mut shop = ShopAtBroker::new();
+    shop.site.delay_steps = 10;
+    shop.publish(0..20);
+    shop.step(5);
+    shop.publish(20..120);
+    shop.step(9);
+    assert_eq!(shop.ear.take().len(), 20);
+
+    // The first 20 records have caused a PINGREQ, whose answer is on the link behind the other 100.
+    shop.site.is_one_way = true;
+    assert_eq!(shop.sell(0..0), 100);
+    assert_eq!(shop.sell(120..130), 10);
+
+    shop.replace_link();
+    assert_eq!(shop.ear.take().len(), 0);
+    assert_eq!(shop.site.bench.counter(0, "records-repeated"), 110);
+}
+
+#[test]
+fn each_record_counts_once_for_any_bursts_any_delay_and_a_link_that_fails_at_any_step() {
+    for mut draw in rounds(12) {
+        let mut shop = ShopAtBroker::new();
+        shop.site.delay_steps = draw.delay_steps();
+        let last_whole_burst = draw.number("last burst with acknowledgements", 0..=4);
+
+        let mut sent = 0;
+        for burst in 0..6 {
+            let records = draw.one_of("records", &[1, 20, 50]);
+            shop.publish(sent..sent + records);
+            sent += records;
+            shop.step(draw.number("steps", 1..=4));
+            shop.site.is_one_way = burst >= last_whole_burst;
+        }
+        shop.site.live();
+        shop.publish(sent..sent + 1);
+        shop.site.live();
+
+        shop.replace_link();
+        assert_eq!(shop.ear.take().len(), sent as usize + 1);
     }
 }
 

@@ -181,6 +181,7 @@ fn o3_a_crash_or_a_takeover_at_any_step_of_a_drain_keeps_the_order() {
 fn o3_each_output_is_exact_for_any_backlog_any_workers_and_a_crash_at_any_step() {
     for mut draw in rounds(12) {
         let mut plant = start(&yaml(draw.one_of("broker", &[DEFAULT, ONE, SEPARATE])));
+        plant.delay_steps = draw.delay_steps();
         plant.restart(draw.workers());
         plant.live();
 

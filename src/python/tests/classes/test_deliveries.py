@@ -130,6 +130,15 @@ class Calls(unittest.TestCase):
         serving(deliveries.extend, ("def write", "async def write"))(Message(SALE))
         self.assertEqual(len(deliveries), 1)
 
+    def test_a_coroutine_that_an_async_function_returns_runs_to_its_end_too(self) -> None:
+        deliveries: list[Any] = []
+
+        async def insert(sales: list[Any]) -> None:
+            deliveries.extend(sales)
+
+        serving(insert, ("def write", "async def write"))(Message(SALE))
+        self.assertEqual(len(deliveries), 1)
+
     def test_only_a_listed_exception_or_a_reject_is_a_refusal_and_each_names_its_line(self) -> None:
         for error, is_refusal in [
             (UnicodeError("why"), True),
