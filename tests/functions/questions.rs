@@ -202,7 +202,7 @@ fn status_reports_an_asked_class_that_has_reached_the_limit_on_its_questions() {
     assert!(status.contains("A question to home/order failed: this id would wait for"), "{status}");
 
     let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains("The questions of one call count, as do `ask_all` and services"), "{status}");
+    assert!(words.contains("The questions of one call count, as do those of `ask_all`"), "{status}");
     assert!(words.contains("reached FogFun's limit") && !words.contains("Fix the service"), "{status}");
 }
 

@@ -1,12 +1,13 @@
-//! The tickets of questions that carry their continuation, as an object that replies later shortens them.
+//! The tickets of questions that carry their continuation, and their short form.
 //!
 //! ```text
 //! whole ticket    SERIES-NUMBER.CONTINUATION, the last as JSON in Base64
 //! short ticket    SERIES-NUMBER.0
 //! ```
 //! An object that replies later stores its asker's ticket, and whole tickets would fill its state. So it
-//! stores the short one, and answers with that. The asker's timer has the continuation too, so the worker
-//! restores the whole ticket before the answer enters the asker's mailbox.
+//! stores the short one, and answers with that. A question to a web service leaves with the short one. The
+//! asker's timer has the continuation too, so the worker restores the whole ticket before the answer enters
+//! the asker's mailbox.
 //!
 //! A short ticket has the form of a stored question's. So an answer that is not restored counts as late, and
 //! the timer continues its question with a failure.

@@ -22,8 +22,8 @@ pub const ANSWER_TYPENAME: &str = "fogfun.types/answer";
 /// The size limit for the body of a web service's answer. Chosen: escaping it in JSON may double its size,
 /// and it must still fit into a message on the smallest board.
 pub const BODY_BYTES_MAX: usize = 120 * 1024;
-/// The largest continuation that the ticket of a question to an object carries. Chosen: room for a record's
-/// fields, but little of a message.
+/// The largest continuation that a ticket carries. It has room for a record's fields, but takes little of a
+/// message.
 pub const CARRIED_BYTES_MAX: usize = 4096;
 /// The longest ticket of a question to an object, whose continuation is in Base64.
 const CALL_TICKET_BYTES_MAX: usize = TOKEN_BYTES_MAX + 4 * CARRIED_BYTES_MAX.div_ceil(3);
@@ -33,7 +33,9 @@ const FAILURE_BYTES_MAX: usize = 1_000;
 /// The most bytes that an answer's JSON needs for its ticket, its quote of the question and its failure text.
 /// JSON may escape one byte as six.
 const TEXTS_BYTES_MAX: usize = 6 * (TOKEN_BYTES_MAX + QUOTE_BYTES_MAX + FAILURE_BYTES_MAX);
-const _: () = assert!(2 * BODY_BYTES_MAX + TEXTS_BYTES_MAX + 1024 < VALUE_BYTES_DEFAULT);
+// The worker may put a carried continuation into the ticket of a service's answer.
+const _: () =
+    assert!(2 * BODY_BYTES_MAX + TEXTS_BYTES_MAX + CALL_TICKET_BYTES_MAX + 1024 < VALUE_BYTES_DEFAULT);
 
 #[derive(Serialize, Deserialize, Default, Debug)]
 pub struct Question {

@@ -24,16 +24,16 @@ use crate::outputs::QuestionTarget;
 /// The most answers that one object may wait for. Chosen: that many open questions with small arguments fit a
 /// state.
 const AWAITED_MAX: usize = 1000;
-/// From this many stored answers on, a question to one object carries its continuation. Chosen: most of the
-/// state stays free for the questions that cannot.
+/// From this many stored answers on, a question to one object or service is [carried]. Most of the state
+/// then stays free for the questions that cannot be carried.
 const CROWDED_ANSWERS: usize = 100;
-/// From this size of the state on, a question to one object carries its continuation too.
+/// From this size of the state on, such a question is carried too.
 const CROWDED_BYTES: usize = 64 * 1024;
 /// An egress normally times out its own questions: it reports the reason in the commit that stops their
 /// retries. The asker's timer is only a fallback, so it fires this much later.
 const EGRESS_GRACE: Duration = Duration::from_secs(2);
-/// Added to the error about too many answers if no question can carry its continuation.
-const WITHOUT_CARRYING: &str = ". Each question counts on Flink, and until all boards have version 0.1.4";
+/// Added to the error about too many answers if some kind of question cannot be carried.
+const WITHOUT_CARRYING: &str = ". Each question may count on Flink, and until all boards have version 0.1.5";
 const TEXT_CHARACTERS_MAX: usize = 200;
 
 pub(crate) struct Question {
@@ -69,14 +69,16 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
 
     let mut questions = OpenQuestions::load(context)?;
     let ticket = new_ticket(context, &questions, &open)?;
-    let is_to_one_object = !is_list && matches!(parts[..], [Part(PartKind::Object(_))]);
-    if is_to_one_object
-        && may_carry(context, &questions)?
-        && let Some(suffix) = carried::encode(&open)?
+    if !is_list
+        && may_carry(context, &questions, &parts[0])?
+        && let Some(continuation) = carried::encode(&open)?
     {
         let ticket = carried::open(&mut questions, ticket)?;
+        let delay = timer_delay(&parts, timeout);
+        // An egress takes only a short ticket. The worker restores the continuation from the timer.
+        let suffix = if is_to_service(&parts[0]) { "0" } else { &continuation };
         send(context, egresses, parts.remove(0), &format!("{ticket}.{suffix}"), timeout)?;
-        set_timer(context, timeout, carried_timer(open, &ticket)?, &ticket)?;
+        set_timer(context, delay, carried_timer(open, &ticket)?, &ticket)?;
     } else {
         send_stored(context, egresses, parts, &ticket, timeout, &open.then)?;
         questions.0.insert(ticket, open);
@@ -86,10 +88,17 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     questions.store(context)
 }
 
-fn may_carry(context: &mut Context<'_>, questions: &OpenQuestions) -> Result<bool> {
+fn may_carry(context: &mut Context<'_>, questions: &OpenQuestions, part: &Part) -> Result<bool> {
+    let needed = match part.0 {
+        PartKind::Object(_) => DataFeature::CarriedContinuations,
+        PartKind::Outside { asked: QuestionTarget::Service(_), .. } => DataFeature::ShortTickets,
+        // The object stores each question to a task anyway, until that task runs.
+        PartKind::Outside { asked: QuestionTarget::Task(_), .. } => return Ok(false),
+    };
+
     let awaited = questions.awaited();
     let is_crowded = awaited >= CROWDED_ANSWERS || OpenQuestions::stored_bytes(context)? >= CROWDED_BYTES;
-    Ok(is_crowded && awaited < AWAITED_MAX && context.has_feature(DataFeature::CarriedContinuations))
+    Ok(is_crowded && awaited < AWAITED_MAX && context.has_feature(needed))
 }
 
 /// The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
@@ -108,9 +117,7 @@ fn send_stored(
     timeout: Duration,
     then: &StoredCall,
 ) -> Result {
-    let is_of_service =
-        |part: &Part| matches!(part.0, PartKind::Outside { asked: QuestionTarget::Service(_), .. });
-    let delay = if parts.iter().any(is_of_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout };
+    let delay = timer_delay(&parts, timeout);
 
     let mut texts = Vec::new();
     for (number, part) in parts.into_iter().enumerate() {
@@ -119,6 +126,14 @@ fn send_stored(
 
     let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(then)?)});
     set_timer(context, delay, json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes()), ticket)
+}
+
+fn timer_delay(parts: &[Part], timeout: Duration) -> Duration {
+    if parts.iter().any(is_to_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout }
+}
+
+fn is_to_service(part: &Part) -> bool {
+    matches!(part.0, PartKind::Outside { asked: QuestionTarget::Service(_), .. })
 }
 
 fn set_timer(context: &mut Context<'_>, delay: Duration, timer: TypedValue, ticket: &str) -> Result {
@@ -176,7 +191,7 @@ fn send(
 fn check_limits(context: &Context<'_>, questions: &OpenQuestions) -> Result {
     let awaited = questions.awaited();
     if awaited > AWAITED_MAX {
-        let can_carry = context.has_feature(DataFeature::CarriedContinuations);
+        let can_carry = context.has_feature(DataFeature::ShortTickets);
         let cause = if can_carry { "" } else { WITHOUT_CARRYING };
         return Err(FunctionError::terminal(format!(
             "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, use more \

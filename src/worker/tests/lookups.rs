@@ -1,17 +1,23 @@
-//! An object asks another for each record of a backlog. The C numbers are those of protocols/questions.md.
+//! An object asks another, or a web service, for each record of a backlog. The C numbers are those of
+//! protocols/questions.md.
 
 use std::sync::Arc;
 
+use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::support::{DataFeature, DataFeatures};
+use fogfun_http::egress::{self, OutgoingRequest, RequestOutcome, RequestReport};
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::prelude::*;
+use hyper::Response;
 
 use super::bench::{Bench, address, limits, with_effects};
+use super::draw::rounds;
 use super::journal::replay_application;
 use super::linked::{Linked, application, numbers, problems};
+use crate::io::{ShellRequest, WorkerInput};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A state has room for fewer than 90 tickets that carry an argument of this size.
@@ -44,7 +50,7 @@ impl Article {
         Ok(target?)
     }
 
-    /// Unlike `relay`, this stores each continuation, as a question to a web service does.
+    /// Unlike `relay`, this stores each continuation.
     fn gather(&self, cx: &mut Cx<Self>, number: usize, count: usize) -> Reply<usize> {
         let questions: Vec<_> = (0..count).map(|_| Article::of("other").target(number)).collect();
         cx.ask_and_reply(questions, TIMEOUT, cx.me().gathered())
@@ -79,6 +85,7 @@ struct Scale {}
 #[function("test/scale")]
 impl Scale {
     const OUT: Output<String> = Output::new("out/{id}");
+    const LIMITS: Service<usize, usize> = Service::post("test/limits", "https://limits.example");
 
     #[on("in/{id}")]
     fn weighed(&self, cx: &mut Cx<Self>, record: String) -> Result {
@@ -92,6 +99,7 @@ impl Scale {
             "gather" => cx.ask(Article::of("tea").gather(number, 1), TIMEOUT, large),
             "flood" => cx.ask(Article::of("tea").gather(number, 1_001), TIMEOUT, then),
             "fetch" => cx.ask(Catalogue::of("tea").fetch(number), TIMEOUT, large),
+            "post" => cx.ask(Self::LIMITS.with(number), TIMEOUT, then),
             "crowd" => {
                 let questions: Vec<_> = (0..number).map(|it| Article::of("other").target(it)).collect();
                 cx.ask(questions, TIMEOUT, cx.me().counted());
@@ -128,7 +136,7 @@ impl Scale {
 }
 
 fn bench() -> Bench {
-    let module = Module::from(App::new("test").with::<Article>().with::<Scale>());
+    let module = Module::from(App::new("test").with::<Article>().with::<Catalogue>().with::<Scale>());
     let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
     let limits = WorkerLimits { memory_bytes: 64 << 20, sizes: with_effects(1 << 20), ..limits() };
     Bench::with_application(1, limits, application(&yaml, module))
@@ -156,6 +164,7 @@ fn finish(node: &mut Linked) -> Vec<String> {
 fn c1_each_record_is_continued_once_and_in_order_through_crashes() {
     let mut random = fastrand::Rng::with_seed(1);
     let mut node = node_with_backlog(bench(), "ask", 1_200);
+    node.delay_steps = random.usize(..4);
     for _ in 0..12 {
         node.bench.run(0, random.usize(..700));
         node.bench.commit();
@@ -310,6 +319,97 @@ fn c8_the_harness_restores_short_tickets_too() -> Result {
     Ok(())
 }
 
+/// Answers up to `count` requests as a web service that returns each body.
+fn echo(node: &mut Linked, count: usize) {
+    for _ in 0..count {
+        let mut requests = node.bench.heard_over_http();
+        if requests.is_empty() {
+            node.live();
+            requests = node.bench.heard_over_http();
+        }
+
+        for request in requests {
+            let ShellRequest::DriverMessage { connector, message } = request else { continue };
+            let Some(OutgoingRequest { number, body, .. }) = message.get() else { continue };
+            let reply = Some(egress::Reply::from_response(&Response::new(body.clone())));
+            let report =
+                RequestReport { number: *number, outcome: RequestOutcome::Taken, reply, see_other: None };
+            let home = node.bench.application.connectors()[connector.0].home_id().to_owned();
+            let worker = node.bench.owner(&address("test/scale", &home));
+            node.bench
+                .tell(worker, WorkerInput::DriverMessage { connector, message: DriverMessage::new(report) });
+        }
+    }
+}
+
+fn crash(node: &mut Linked, workers: usize) {
+    node.bench.heard_over_http();
+    node.restart(workers);
+}
+
+#[test]
+fn c10_each_record_of_a_backlog_gets_the_answer_of_a_service_once_through_crashes() {
+    for mut draw in rounds(1) {
+        let mut node = node_with_backlog(bench(), "post", 1_200);
+        node.delay_steps = draw.delay_steps();
+        node.live();
+        for _ in 0..4 {
+            echo(&mut node, draw.number("answers before the crash", 0..=250));
+            if draw.one_of("fold", &[false, true]) {
+                node.bench.fold();
+            }
+            crash(&mut node, draw.workers());
+        }
+
+        echo(&mut node, 1_200);
+        assert_eq!(finish(&mut node), numbers(0..1_200));
+    }
+}
+
+#[test]
+fn c10_an_asked_object_passes_more_than_a_thousand_questions_on_to_a_service() {
+    let mut node = node_with_backlog(bench(), "fetch", 1_110);
+    node.live();
+    echo(&mut node, 1_110);
+    assert_eq!(finish(&mut node), numbers(0..1_110));
+}
+
+#[test]
+fn c10_the_egress_ends_a_carried_question_before_its_timer_does() {
+    let mut node = node_with_backlog(bench(), "post", 110);
+    node.live();
+    node.wait(TIMEOUT);
+
+    // Only the egress knows that it has not sent these. The first one has a request, and ends with that.
+    let expected: Vec<_> = (1..110).map(|number| format!("{number}:rejected")).collect();
+    assert_eq!(node.heard_on("out/x"), expected);
+}
+
+#[test]
+fn c10_beside_a_board_without_short_tickets_the_questions_to_a_service_are_stored() {
+    let mut node = node_with_backlog(bench(), "post", 110);
+    node.bench.tell_features(0, DataFeatures::before(DataFeature::ShortTickets));
+    node.live();
+    node.bench.fold();
+    let is_carried = |value: &[u8]| value.escape_ascii().to_string().contains("carried");
+    assert!(!node.bench.base.values().iter().any(|(_, value)| is_carried(value)));
+
+    echo(&mut node, 110);
+    assert_eq!(finish(&mut node), numbers(0..110));
+}
+
+#[test]
+fn c10_the_harness_answers_carried_questions_to_a_service_too() -> Result {
+    let mut harness = Harness::new(App::new("test").with::<Scale>())?;
+    for number in numbers(0..1_010) {
+        harness.publish("in/x", format!("post {number}"))?;
+    }
+    for number in numbers(0..1_010) {
+        assert_eq!(harness.answer("test/limits", &number)?.published, [("out/x", number.as_str())]);
+    }
+    Ok(())
+}
+
 #[test]
 fn status_reports_an_asked_object_that_has_reached_the_limit_on_its_questions() {
     let mut node = node_with_backlog(bench(), "flood", 1);
@@ -325,6 +425,7 @@ fn objects_that_forward_and_ask_have_the_same_results_in_a_backlog_as_live() {
         let mut live = node_with_backlog(bench(), "ask", 0);
         let mut late = node_with_backlog(bench(), "ask", 0);
         late.restart(random.usize(1..4));
+        late.delay_steps = random.usize(..4);
         for number in 0..300 {
             let scale = address("test/scale", random.choice(["x", "x", "y"]).unwrap());
             let record = format!("{} {number}", random.choice(["ask", "ask", "refuse", "forward"]).unwrap());

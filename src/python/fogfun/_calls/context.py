@@ -220,11 +220,15 @@ class CallContext(UserFacingContext):
         changes.append(change)
         self.add_effect("a change of a timer", (_join, change))
 
-    def reserve_message(self) -> Callable[[Message], None]:
-        """Keeps a place among this call's messages, and returns the function that fills it."""
+    def reserve_place(self) -> Callable[[Message | EgressMessage], None]:
+        """Keeps a place among this call's messages and records, and returns the function that fills it."""
         place: list[bytes] = []
         self.add_effect("a message", (_join, place))
-        return lambda message: place.append(encode_message(message))
+
+        def fill(sent: Message | EgressMessage) -> None:
+            place.append(encode_record(sent) if isinstance(sent, EgressMessage) else encode_message(sent))
+
+        return fill
 
     def add_effect(self, description: str, effect: Effect) -> None:
         """`description` names the effect in the error if it comes too late."""

@@ -11,9 +11,9 @@ import copy
 import zlib
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable, Generic, Iterable, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Generic, Iterable, NamedTuple, NoReturn, TypeVar, Union
 
-from statefun import Message
+from statefun import EgressMessage, Message
 
 from .._calls.context import SERVED
 from .._calls.errors import Reject
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     R = TypeVar("R")
 
 A = TypeVar("A")
+_Send = Callable[[Union[Message, EgressMessage]], None]
 
 QUESTION = "fogfun.types/question"
 TIMEOUT = "fogfun.types/timeout"
@@ -50,8 +51,8 @@ ASKING = "questions of this call"
 
 # The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
 _AWAITED_MAX = 1000
-# From this many stored answers or bytes on, a question to one object carries its continuation. Chosen: most
-# of the state stays free for the questions that cannot.
+# From this many stored answers or bytes on, a question to one object or service is carried. Most of the
+# state then stays free for the questions that cannot be carried.
 _CROWDED_ANSWERS = 100
 _CROWDED_BYTES = 64 * 1024
 # An egress ends its own questions, with the reason and in the commit that ends their retries. The timer is
@@ -60,8 +61,8 @@ _EGRESS_GRACE_MS = 2000
 _TEXT_CHARACTERS_MAX = 200
 _AT_LIMIT = "raised at a limit"
 
-_IN_ONE_CALL = "The questions of one call count, as do `ask_all` and services"
-_WITHOUT_CARRYING = "Each question counts on Flink, behind a URL, and until all boards have version 0.1.4"
+_IN_ONE_CALL = "The questions of one call count, as do those of `ask_all`"
+_WITHOUT_CARRYING = "Each question may count on Flink, behind a URL, and until all boards have version 0.1.5"
 
 
 class _Part(NamedTuple):
@@ -79,6 +80,15 @@ class _Part(NamedTuple):
         if self.id is not None:
             return f"{self.to}/{self.id} {call_text(self.content['call'])}"
         return f"{self.to} {request_text(self.content)}".rstrip()
+
+    def message(self, ticket: str, timeout_ms: int) -> Message | EgressMessage:
+        content = {"ticket": ticket, **self.content}
+        if self.id is not None:
+            return LazyMessage(self.to, self.id, Value(QUESTION, True, state_json(content)))
+
+        content["timeout_ms"] = timeout_ms
+        content["answer_format"] = self.answer_format
+        return LazyEgressMessage(self.to, Value(QUESTION, True, message_json(content)))
 
 
 class Question(Generic[A]):
@@ -131,16 +141,22 @@ class Question(Generic[A]):
         if self._is_list:
             question["is_list"] = True
         self._asking.unfinished.remove(self)
-        if self._asking.may_carry and not self._is_list and self._parts[0].id is not None:
+        if not self._is_list and self._asking.may_carry(instance.context, self._parts[0]):
             # The continuation is complete only when the method has returned, which may add a `reply`.
             self._parts = copy.deepcopy(self._parts)
-            send = instance.context.reserve_message()
+            send = instance.context.reserve_place()
             self._asking.deferred.append(partial(self._send_carried, question, send))
         else:
-            self._send_stored(question, instance.context.send)
+            self._send_stored(question, self._send_now)
         return Continued(found, question)
 
-    def _send_carried(self, question: dict[str, Any], send: Callable[[Message], None]) -> None:
+    def _send_now(self, message: Message | EgressMessage) -> None:
+        if isinstance(message, EgressMessage):
+            self._instance.context.send_egress(message)
+        else:
+            self._instance.context.send(message)
+
+    def _send_carried(self, question: dict[str, Any], send: _Send) -> None:
         if len(state_json(question)) > CARRIED_BYTES_MAX:
             self._send_stored(question, send)
             return
@@ -148,35 +164,33 @@ class Question(Generic[A]):
         context = self._instance.context
         [part] = self._parts
         ticket = self._asking.add_carried(context, state_json([part, question]))
-        content = state_json({"ticket": f"{ticket}.{encode_carried(question)}", **part.content})
-        send(LazyMessage(part.to, str(part.id), Value(QUESTION, True, content)))
+        # An egress takes only a short ticket. The node restores the continuation from the timer.
+        suffix = "0" if part.id is None else encode_carried(question)
+        send(part.message(f"{ticket}.{suffix}", self._timeout_ms))
 
         # The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
         failed = state_json({**question, "answers": [{"failure": TIMED_OUT}], "ticket": ticket})
         timer = LazyMessage(context.address.typename, context.address.id, Value(CONTINUATION, True, failed))
-        context.set_timer(self._timeout_ms, timer, TOKEN_PREFIX + ticket)
+        context.set_timer(self._timer_ms(), timer, TOKEN_PREFIX + ticket)
 
-    def _send_stored(self, question: dict[str, Any], send: Callable[[Message], None]) -> None:
+    def _send_stored(self, question: dict[str, Any], send: _Send) -> None:
         context = self._instance.context
         address = context.address
         asked = [(part.to, part.id, part.content) for part in self._parts]
         ticket = self._asking.add(context, message_json(asked), question)
-        timer_ms = self._timeout_ms
-        for number, (to, id, content, answer_format) in enumerate(self._parts):
-            content = {"ticket": f"{ticket}.{number}", **content}
-            if id is None:
-                content["timeout_ms"] = self._timeout_ms
-                content["answer_format"] = answer_format
-                context.send_egress(LazyEgressMessage(to, Value(QUESTION, True, message_json(content))))
-                timer_ms = self._timeout_ms + _EGRESS_GRACE_MS
-            else:
-                send(LazyMessage(to, id, Value(QUESTION, True, state_json(content))))
+        for number, part in enumerate(self._parts):
+            send(part.message(f"{ticket}.{number}", self._timeout_ms))
+
         timeout = state_json({"ticket": ticket, "waits_for": self._text(question["then"])})
         timer = LazyMessage(address.typename, address.id, Value(TIMEOUT, True, timeout))
         if self._parts:
-            context.set_timer(timer_ms, timer, TOKEN_PREFIX + ticket)
+            context.set_timer(self._timer_ms(), timer, TOKEN_PREFIX + ticket)
         else:
             context.send(timer)
+
+    def _timer_ms(self) -> int:
+        asks_egress = any(part.id is None for part in self._parts)
+        return self._timeout_ms + _EGRESS_GRACE_MS if asks_egress else self._timeout_ms
 
     def _text(self, then: dict[str, Any]) -> str:
         asked = self._parts[0].text() if self._parts else "no question"
@@ -204,7 +218,7 @@ class Asking:
         # Only earlier calls count, because a carried question takes more of the limit on a call's reply.
         is_crowded = self._awaited >= _CROWDED_ANSWERS or self._open.size() >= _CROWDED_BYTES
         is_full = self._awaited >= _AWAITED_MAX
-        self.may_carry = is_crowded and not is_full and context.node_takes_carried_continuations
+        self._wants_to_carry = is_crowded and not is_full
 
     @classmethod
     def of(cls, instance: Any) -> Asking:
@@ -217,11 +231,16 @@ class Asking:
         asking: Asking = instance.__dict__[ASKING]
         return asking
 
+    def may_carry(self, context: Any, part: _Part) -> bool:
+        if part.id is None:
+            return self._wants_to_carry and context.node_takes_short_tickets
+        return self._wants_to_carry and context.node_takes_carried_continuations
+
     def add(self, context: Any, content: bytes, question: dict[str, Any]) -> str:
         """Returns the ticket. It needs no stored counter, and a replay gives the same one."""
         awaited = self._awaited + len(question["answers"])
         if awaited > _AWAITED_MAX:
-            cause = _IN_ONE_CALL if context.node_takes_carried_continuations else _WITHOUT_CARRYING
+            cause = _IN_ONE_CALL if context.node_takes_short_tickets else _WITHOUT_CARRYING
             raise _limit_error(
                 f"this id would wait for {awaited} answers; the limit is {_AWAITED_MAX}. Ask fewer at a time,"
                 f" use more ids, or send two plain messages as in docs/guide/questions.md. {cause}"

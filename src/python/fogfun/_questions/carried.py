@@ -2,7 +2,8 @@
 
 In a backlog, the answers wait behind the records of the id that asks, so its open questions would fill its
 state. An answer repeats its question's ticket. An asked object that replies later stores only a short ticket,
-or else its own state would fill. The node then restores the continuation from the asker's timer.
+or else its own state would fill. A question to a web service has a short ticket too. The node then restores
+the continuation from the asker's timer.
 
     ticket         SERIES-NUMBER.CONTINUATION, the last as JSON in Base64
     short ticket   SERIES-NUMBER.0

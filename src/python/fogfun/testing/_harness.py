@@ -27,6 +27,7 @@ from .._checks.review import warn_of_unserved
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.parameters import REQUEST
+from .._questions.answers import EGRESS
 from .._questions.asking import CONTINUATION, QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
@@ -515,6 +516,8 @@ class Harness:
             self._waiting.sort(key=lambda waiting: not _is_window_of(sender, *waiting))
 
     def _invoke(self, message: Message, caller: Optional[Address], headers: bytes) -> Effects:
+        if caller and caller[0] == EGRESS:
+            message = with_whole_ticket(self._clock, message)
         _rules.check_input(message)
         address = (message.target_typename, message.target_id)
         specs = self._handler.function(address[0]).storage_spec.specs

@@ -5,8 +5,12 @@ from __future__ import annotations
 import random
 import unittest
 
-from tests.questions.test_messages import Node
+from fogfun import Failed
+
+from tests.questions.test_messages import Node, content_of
 from tests.questions.test_questions import ASK, ORDER, TIMED_OUT, Shop, logged
+
+PAY = "self.ask(self.bank, 990, timeout=60).then(self.paid)"
 
 
 def crowded(*edits: tuple[str, str]) -> Shop:
@@ -102,3 +106,45 @@ class Schedules(unittest.TestCase):
         self.assertEqual(logged(shop.fire(*shop.timeouts())), [])
         shop.set_state(*ORDER, "note", "!")
         self.assertEqual(logged(shop.deliver()), [f"!{TIMED_OUT}"])
+
+
+class Services(unittest.TestCase):
+    def test_c10_each_record_of_a_backlog_gets_its_own_answer(self) -> None:
+        shop = Shop(('Stock.of("a").reserve', "self.bank"), ("answer=str", "answer=int"))
+        for number in range(1200):
+            shop.call(*ORDER, "place", 1, f"{number}:")
+
+        continued = [logged(shop.answer("bank", str(number))) for number in range(1200)]
+        self.assertEqual(continued, [[f"{number}:{number}"] for number in range(1200)])
+        self.assertEqual((shop.open(), shop.timeouts()), ({}, []))
+
+    def test_c10_the_egress_ends_its_question_before_the_timer_does(self) -> None:
+        shop = crowded()
+        shop.call(*ORDER, "pay")
+        self.assertIn("carried", shop.open())
+        self.assertEqual([timer.due_ms for timer in shop.timeouts()], [62_000])
+
+        self.assertEqual(logged(shop.advance(60)), [repr(Failed(TIMED_OUT))])
+        self.assertEqual(shop.timeouts(), [])
+
+    def test_c10_a_failure_keeps_its_status(self) -> None:
+        shop = crowded()
+        shop.call(*ORDER, "pay")
+        declined = Failed("declined", rejected=True, status=402, body="no funds")
+        self.assertEqual(logged(shop.answer("bank", declined)), [repr(declined)])
+
+    def test_a_question_keeps_its_place_among_the_questions_of_its_call(self) -> None:
+        stored = 'self.ask_all([self.bank], 5, timeout=60).then(self.all_reserved, "")'
+        for tag, is_carried in [("", True), ("x" * 5000, False)]:
+            shop = crowded((PAY, PAY.replace("self.paid", f"self.reserved, {tag!r}") + f"; {stored}"))
+            self.assertEqual([value for _, value in shop.call(*ORDER, "pay").asked], [990, 5])
+            self.assertEqual("carried" in shop.open(), is_carried)
+
+    def test_c6_a_node_that_restores_no_short_tickets_gets_none(self) -> None:
+        node = Node()
+        node.takes_carried_continuations = True
+        node.call("place_all", ["a"] * 100)
+        node.call("pay")
+        self.assertNotIn("carried", content_of(node.states["_questions"]))
+        node.call("place", 1)
+        self.assertIn("carried", content_of(node.states["_questions"]))

@@ -36,6 +36,7 @@ class Node:
         self.app = load(SHOP, *edits)
         self.limits = limits
         self.removes_rejection = True
+        self.takes_carried_continuations = False
         self.states = {"note": to_typed_value(StringType, "a note"), "_questions": None}
         self.tickets: list[str] = []
         self.notes: dict[int, Any] = {}
@@ -75,6 +76,8 @@ class Node:
         extension = b"\x08\x01"
         if self.removes_rejection:
             extension += b"\x38\x01"
+        if self.takes_carried_continuations:
+            extension += b"\x40\x01"
         if self.limits:
             extension += b"\x20" + varint(self.limits[0]) + b"\x28" + varint(self.limits[1])
         return field(b"\xa2\x06", batch.SerializeToString() + field(b"\xc2\x3e", extension))

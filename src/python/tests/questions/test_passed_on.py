@@ -67,8 +67,8 @@ def ask(node: Node, method: str, *args: int) -> list[dict[str, str]]:
 
 
 class Backlog(unittest.TestCase):
-    def test_c8_the_asked_object_has_room_for_a_thousand_lookups(self) -> None:
-        self.assertEqual(judged(1000), expected(1000))
+    def test_c8_the_asked_object_passes_on_more_lookups_than_its_state_has_room_for(self) -> None:
+        self.assertEqual(judged(1200), expected(1200))
 
     def test_c8_the_size_of_the_continuations_does_not_matter_to_it(self) -> None:
         self.assertEqual(judged(200, lot_characters=3900), expected(200))
