@@ -35,7 +35,9 @@ use embassy_time::Instant;
 use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
-use fogfun_core::connector::{BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart};
+use fogfun_core::connector::{
+    BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutboxPolicy,
+};
 use fogfun_core::limits::Limit;
 use fogfun_core::remote::config::{EndpointConfig, RetryPolicy};
 use fogfun_core::remote::extension::NamedZone;
@@ -189,6 +191,19 @@ impl ConnectorConfig for FlinkConfig {
 
     fn follows_clock(&self) -> bool {
         true
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        Some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: std::time::Duration::ZERO,
+        })
     }
 
     fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {

@@ -13,7 +13,7 @@ use fogfun_core::connector::id::DeduplicationKey;
 use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorPlacement, ConnectorRole, ConnectorStart, DecodedRecord,
-    DryRunSubstitute, OfferOutcome, OutgoingValue, SendError, WorkerApi,
+    DryRunSubstitute, OfferOutcome, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::message::Headers;
@@ -62,6 +62,10 @@ impl ConnectorConfig for HttpConfig {
 
     fn place(&self) -> String {
         format!("port {}", self.listen.port())
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        None
     }
 
     fn open(self: Arc<Self>, _: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {

@@ -44,7 +44,7 @@ use fogfun_core::admin::WorkerStatus;
 use fogfun_core::connector::probe::{PeerProbe, ProbePurpose};
 use fogfun_core::connector::{
     BrokerAddress, Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute, IngressTopic,
-    NOT_AN_EGRESS, OutgoingValue,
+    NOT_AN_EGRESS, OutboxPolicy, OutgoingValue,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
@@ -76,6 +76,19 @@ impl ConnectorConfig for KafkaConfig {
             [] => "Kafka".to_owned(),
             [only] => format!("Kafka: {only}"),
             [first, more @ ..] => format!("Kafka: {first} and {} more", more.len()),
+        })
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        (self.role() == ConnectorRole::Egress).then_some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: std::time::Duration::ZERO,
         })
     }
 

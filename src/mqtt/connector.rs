@@ -14,7 +14,7 @@ use fogfun_core::connector::io::{
 use fogfun_core::connector::shared_session::{EgressOrderingKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
     AllConfigs, BrokerAddress, Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart,
-    MemoryUse, OutgoingValue, SendError, WorkerApi,
+    MemoryUse, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -61,10 +61,6 @@ impl ConnectorConfig for SessionConfig {
         }
     }
 
-    fn skips_message_ids(&self) -> bool {
-        self.role() == ConnectorRole::Egress
-    }
-
     fn posted_types(&self) -> &'static [&'static str] {
         if self.role() == ConnectorRole::Egress && !self.broker.is_listener() {
             &[REFUSED, RECEIVED]
@@ -85,6 +81,20 @@ impl ConnectorConfig for SessionConfig {
                 (first, more) => Some(format!("{} and {} more", first.pattern.text, more.len())),
             },
         }
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        // An ingress has an outbox too if it owns a shared session.
+        Some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: self.give_up_after().is_some(),
+            outbox_owner: self.outbox_owner(),
+            order_key: self.order_key(),
+            skips_message_ids: self.role() == ConnectorRole::Egress,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: self.spacing(),
+        })
     }
 
     fn open(self: Arc<Self>, now: Instant, mut connector_start: ConnectorStart<'_>) -> Box<dyn Connector> {
@@ -110,31 +120,12 @@ impl ConnectorConfig for SessionConfig {
         }
     }
 
-    fn outbox_owner(&self) -> Option<&TypeName> {
-        if self.is_egress() { self.owner() } else { None }
-    }
-
     fn possible_former_members(&self, module: &AllConfigs, features: DataFeatures) -> Vec<ConnectorIndex> {
         shared_session::possible_former_members(self, module, features)
     }
 
-    /// In a session with a `rate`, the egresses take turns, because one backlog can last for hours.
-    fn order_key(&self) -> Option<EgressOrderingKey<'_>> {
-        let shared = self.shared.as_ref()?;
-        let key = EgressOrderingKey { owner: &shared.owner, source: shared.source };
-        (self.outbox_owner().is_some() && !self.is_paced()).then_some(key)
-    }
-
     fn follows_clock(&self) -> bool {
-        self.has_expiring_backlog()
-    }
-
-    fn has_expiring_backlog(&self) -> bool {
         self.give_up_after().is_some()
-    }
-
-    fn rate_interval(&self) -> std::time::Duration {
-        self.spacing()
     }
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
@@ -160,6 +151,19 @@ impl ConnectorConfig for SessionConfig {
 
     fn sockets_max(&self) -> usize {
         usize::from(self.has_session() && self.owner().is_none())
+    }
+}
+
+impl SessionConfig {
+    fn outbox_owner(&self) -> Option<&TypeName> {
+        if self.is_egress() { self.owner() } else { None }
+    }
+
+    /// In a session with a `rate`, the egresses take turns, because one backlog can last for hours.
+    fn order_key(&self) -> Option<EgressOrderingKey<'_>> {
+        let shared = self.shared.as_ref()?;
+        let key = EgressOrderingKey { owner: &shared.owner, source: shared.source };
+        (self.outbox_owner().is_some() && !self.is_paced()).then_some(key)
     }
 }
 

@@ -14,7 +14,7 @@ use fogfun_core::connector::io::{
 };
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DeadLetterReason,
-    DecodedRecord, UNDECODED_TYPENAME, WorkerApi,
+    DecodedRecord, OutboxPolicy, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::epoch::Epoch;
@@ -46,6 +46,10 @@ impl ConnectorConfig for SchedulesConfig {
 
     fn place(&self) -> String {
         "the clock".to_owned()
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        None
     }
 
     fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {

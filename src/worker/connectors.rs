@@ -129,6 +129,8 @@ struct ConnectorSlot {
     role: ConnectorRole,
     orders_by_sender: bool,
     has_expiring_backlog: bool,
+    answers_questions: bool,
+    takes_requests: bool,
     outbox_owner: Option<ConnectorIndex>,
     posted_types: &'static [&'static str],
     /// An index into the order groups.
@@ -540,13 +542,16 @@ impl ConnectorSlot {
         // The name's length was checked when the module was read.
         let address = Address::new(CONNECTOR_TYPE, config.home_id()).ok();
         let address = if config.placement() == ConnectorPlacement::Owner { address } else { None };
+        let policy = config.outbox_policy();
 
         Self {
             config: Arc::clone(config),
             role: config.role(),
-            orders_by_sender: config.orders_by_sender(),
-            has_expiring_backlog: config.has_expiring_backlog(),
-            outbox_owner: config.outbox_owner().and_then(index_of),
+            orders_by_sender: policy.is_some_and(|policy| policy.orders_by_sender),
+            has_expiring_backlog: policy.is_some_and(|policy| policy.has_expiring_backlog),
+            answers_questions: policy.is_some_and(|policy| policy.answers_questions),
+            takes_requests: policy.is_some_and(|policy| policy.takes_requests),
+            outbox_owner: policy.and_then(|policy| index_of(policy.outbox_owner?)),
             posted_types: config.posted_types(),
             order_group,
             home: address.map(|address| StorageAddress { key_group: address.key_group(), address }),
@@ -562,7 +567,7 @@ impl ConnectorSlot {
             backlog: StoredBacklog::default(),
             records: 0,
             away_since: None,
-            outflow: OutflowMonitor::with_rate(config.rate_interval()),
+            outflow: policy.map(|policy| OutflowMonitor::with_rate(policy.rate_interval)).unwrap_or_default(),
             waiting_topics: WaitingTopics::default(),
             outcomes: RecentOutcomes::default(),
         }
@@ -697,8 +702,7 @@ impl ConnectorSlot {
         let name = self.config.name().as_str();
         status.refusals.push(self.outcomes.status(now, name));
         if !self.is_ingress() {
-            let kind =
-                if self.config.answers_questions() { QueueKind::Questions } else { QueueKind::Results };
+            let kind = if self.answers_questions { QueueKind::Questions } else { QueueKind::Results };
             status.queues.push(self.outflow.status(now, (kind, name), connector.records_since_oldest()));
         }
     }

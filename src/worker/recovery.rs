@@ -72,7 +72,9 @@ pub(super) struct RemainingWork {
 impl ReplayedRecords {
     pub(super) fn expect_short_fold(&mut self, module: &[Arc<dyn ConnectorConfig>]) {
         self.expects_short_fold = true;
-        let with_gaps = module.iter().filter(|config| config.orders_by_sender());
+        let with_gaps = module
+            .iter()
+            .filter(|config| config.outbox_policy().is_some_and(|policy| policy.orders_by_sender));
         self.backlogs_with_gaps = with_gaps.map(|config| config.home_id().to_owned()).collect();
     }
 

@@ -29,6 +29,7 @@ pub mod id;
 pub mod io;
 mod leftover;
 mod message_id;
+mod outbox_policy;
 pub mod probe;
 pub mod queue;
 pub mod shared_session;
@@ -45,8 +46,9 @@ use embassy_time::Instant;
 use io::{ConnectorIndex, ConnectorInput, DriverMessage, SessionStart};
 pub use leftover::{KeptKeys, LeftoverKeys, SessionCleanupPlan};
 pub use message_id::MessageId;
+pub use outbox_policy::OutboxPolicy;
 use probe::{PeerProbe, ProbePurpose};
-use shared_session::{EgressOrderingKey, OutboxLoad, SessionUpdate};
+use shared_session::{OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
@@ -60,7 +62,7 @@ use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
 /// The settings of one ingress or egress. The worker, the shell and the commands get everything that depends
-/// on the kind of connector from this trait. Only the first four methods have no default.
+/// on the kind of connector from this trait. Only the first five methods have no default.
 pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// The `id` in `module.yaml`.
     fn name(&self) -> &TypeName;
@@ -69,6 +71,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// Where records come from or go to, such as `10.0.0.7:9000`. Alarms show it.
     fn place(&self) -> String;
+
+    /// `None` if the connector has no outbox, as most ingresses.
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>>;
 
     /// Creates the connector, on the thread of its worker.
     fn open(self: Arc<Self>, now: Instant, connector_start: ConnectorStart<'_>) -> Box<dyn Connector>;
@@ -107,59 +112,10 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress preserves order only per sender. The worker then limits each sender's
-    /// [part of the outbox](Connector::queue_of), and other senders may overtake a sender that has reached
-    /// its limit.
-    fn orders_by_sender(&self) -> bool {
-        false
-    }
-
-    /// Whether values [expire](Connector::check_expired) in the egress's backlog. The worker then bounds the
-    /// outbox even while the peer is connected, and lets the backlog grow instead of pausing the functions.
-    fn has_expiring_backlog(&self) -> bool {
-        false
-    }
-
-    /// The owner of the [shared session](shared_session) to which the egress passes its results, if it has no
-    /// outbox of its own. The worker then always limits the egress's part of that outbox, and
-    /// delivers messages from the owner ahead of the egress's backlog.
-    fn outbox_owner(&self) -> Option<&TypeName> {
-        None
-    }
-
     /// The egresses that do not use this connector's session, but may have shared it before the start. Each
     /// stays closed while [the outbox has its results](Connector::egresses_in_outbox).
     fn possible_former_members(&self, _module: &AllConfigs, _features: DataFeatures) -> Vec<ConnectorIndex> {
         Vec::new()
-    }
-
-    /// The results of the egresses with the same key leave in the order in which their worker has got them.
-    fn order_key(&self) -> Option<EgressOrderingKey<'_>> {
-        None
-    }
-
-    /// Whether the egress's peer may drop repeats by their message ids. Each start of the node then skips
-    /// some ids at random, so that a copy of the data directory does not reuse the original's ids for new
-    /// results.
-    fn skips_message_ids(&self) -> bool {
-        false
-    }
-
-    /// Whether the egress [answers](FunctionApi::answer) questions. The worker rejects questions to other
-    /// egresses.
-    fn answers_questions(&self) -> bool {
-        false
-    }
-
-    /// The time that the egress's `rate` leaves between two results; zero without a `rate`.
-    fn rate_interval(&self) -> std::time::Duration {
-        std::time::Duration::ZERO
-    }
-
-    /// Whether the egress accepts an `HttpRequest`. If it does not, the worker turns such a value into a dead
-    /// letter.
-    fn takes_requests(&self) -> bool {
-        false
     }
 
     /// The function types under each `targets` key, in the document's order. The node checks at its start
@@ -348,7 +304,7 @@ pub trait Connector {
     /// backlog.
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {}
 
-    /// Whether the first value of an [expiring backlog](ConnectorConfig::has_expiring_backlog) has waited for
+    /// Whether the first value of an [expiring backlog](OutboxPolicy::has_expiring_backlog) has waited for
     /// too long. The worker then makes a dead letter of it.
     fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         false
@@ -414,7 +370,7 @@ pub trait Connector {
         ConnectorCondition::default()
     }
 
-    /// Whether an egress that is configured to [share an outbox](ConnectorConfig::outbox_owner) still uses
+    /// Whether an egress that is configured to [share an outbox](OutboxPolicy::outbox_owner) still uses
     /// its own, because an older board of the cluster would do so too.
     fn is_separate(&self) -> bool {
         false
@@ -462,7 +418,7 @@ pub trait Connector {
         None
     }
 
-    /// One sender's records in the outbox, if it [orders by sender](ConnectorConfig::orders_by_sender).
+    /// One sender's records in the outbox, if it [orders by sender](OutboxPolicy::orders_by_sender).
     fn queue_of(&self, sender: Option<&Address>) -> SenderOutboxUsage {
         SenderOutboxUsage::default()
     }

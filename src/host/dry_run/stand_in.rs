@@ -12,7 +12,7 @@ use fogfun_core::admin::{AlarmKind, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorInput, DriverMessage, IntakeState};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, NOT_AN_EGRESS,
-    OutgoingValue, SendError, WorkerApi,
+    OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
@@ -75,6 +75,10 @@ impl ConnectorConfig for StandInConfig {
             Self::Mqtt(session) if !session.is_egress() => session.broker.place(),
             _ => "the terminal".to_owned(),
         }
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        None
     }
 
     fn open(self: Arc<Self>, _: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {

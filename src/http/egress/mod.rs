@@ -64,7 +64,8 @@ use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::connector::expiry;
 use fogfun_core::connector::probe::{ProbeGrade, ProbeVerdict};
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute, OutgoingValue, SendError,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, DryRunSubstitute, OutboxPolicy, OutgoingValue,
+    SendError,
 };
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
@@ -94,28 +95,25 @@ impl ConnectorConfig for EgressConfig {
         self.url.origin()
     }
 
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        Some(OutboxPolicy {
+            orders_by_sender: self.format != BodyFormat::Influx,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: self.answers,
+            takes_requests: true,
+            rate_interval: self.spacing,
+        })
+    }
+
     fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(connector::Egress::new(now, self, start))
     }
 
-    fn orders_by_sender(&self) -> bool {
-        self.format != BodyFormat::Influx
-    }
-
     fn follows_clock(&self) -> bool {
         self.format == BodyFormat::Influx || self.give_up_after.is_some() || self.answers
-    }
-
-    fn answers_questions(&self) -> bool {
-        self.answers
-    }
-
-    fn rate_interval(&self) -> std::time::Duration {
-        self.spacing
-    }
-
-    fn takes_requests(&self) -> bool {
-        true
     }
 
     fn tls_files(&self) -> Option<&TlsFiles> {

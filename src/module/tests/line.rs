@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, ConnectorStart};
+use fogfun_core::connector::{Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutboxPolicy};
 use fogfun_core::value::TypeName;
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
@@ -55,6 +55,19 @@ impl ConnectorConfig for LineConfig {
 
     fn place(&self) -> String {
         self.host.clone()
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        Some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: std::time::Duration::ZERO,
+        })
     }
 
     fn open(self: Arc<Self>, _now: Instant, _start: ConnectorStart<'_>) -> Box<dyn Connector> {

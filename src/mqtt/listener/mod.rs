@@ -64,8 +64,8 @@ use fogfun_core::admin::{
 };
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage, SessionStart};
 use fogfun_core::connector::{
-    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutgoingValue,
-    SendError, WorkerApi,
+    Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutboxPolicy,
+    OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -101,6 +101,19 @@ impl ConnectorConfig for ListenerConfig {
 
     fn place(&self) -> String {
         self.addresses()[0].to_string()
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        Some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: std::time::Duration::ZERO,
+        })
     }
 
     fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {

@@ -105,7 +105,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 first_waiting =
                     backlog.read_main_queue(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
                 self.connectors.slots[index].backlog = backlog;
-                if config.skips_message_ids() {
+                if config.outbox_policy().is_some_and(|policy| policy.skips_message_ids) {
                     self.storage.skip_arrivals(group, seed);
                 }
                 self.connectors.recover_order(index, &self.storage);

@@ -61,7 +61,8 @@ impl OrderGroup {
             groups[order_index].egresses += 1;
             order_index
         };
-        let of_connectors = module.iter().map(|config| config.order_key().map(&mut join)).collect();
+        let of_connectors =
+            module.iter().map(|config| config.outbox_policy()?.order_key.map(&mut join)).collect();
         (groups, of_connectors)
     }
 

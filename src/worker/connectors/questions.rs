@@ -106,7 +106,7 @@ impl Connectors {
     /// must all boards of the cluster.
     #[cold]
     pub(super) fn check_request(&self, index: ConnectorIndex) -> Result<(), &'static str> {
-        if !self.slots[index].config.takes_requests() {
+        if !self.slots[index].takes_requests {
             return Err("only an HTTP egress has named placeholders: send the plain value");
         }
         if !self.features.has(DataFeature::Parameters) {
@@ -116,9 +116,9 @@ impl Connectors {
     }
 
     fn check_question(&self, index: ConnectorIndex, question: &Envelope) -> Result<(), String> {
-        let config = &self.slots[index].config;
-        if !config.answers_questions() {
-            let name = config.name();
+        let slot = &self.slots[index];
+        if !slot.answers_questions {
+            let name = slot.config.name();
             return Err(format!("`{name}` gives no answers: it must be an HTTP egress with `answers: true`"));
         }
         let question = Question::for_egress(question.value.bytes()).map_err(|error| error.to_string())?;
@@ -133,7 +133,7 @@ impl Connectors {
     /// Refuses an operator's command that would make an egress answer open questions during a move to Flink,
     /// because the states of the asking functions are in transit.
     pub(super) fn check_may_answer(&self, index: ConnectorIndex) -> Result<(), String> {
-        if self.slots[index].config.answers_questions() && self.phase().closes_ingresses() {
+        if self.slots[index].answers_questions && self.phase().closes_ingresses() {
             return Err("the application is moving to Flink: wait until the move is complete".to_owned());
         }
         Ok(())

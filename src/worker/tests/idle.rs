@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use embassy_time::Instant;
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutgoingValue, SendError, WorkerApi,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutboxPolicy, OutgoingValue, SendError,
+    WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -49,6 +50,10 @@ impl ConnectorConfig for Probe {
 
     fn place(&self) -> String {
         "attic:9".to_owned()
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        None
     }
 
     fn open(self: Arc<Self>, now: Instant, _: ConnectorStart<'_>) -> Box<dyn Connector> {

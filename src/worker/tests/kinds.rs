@@ -10,7 +10,7 @@ use fogfun_core::connector::durable_queue::DurableQueue;
 use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, DecodedRecord,
-    OutgoingValue, SendError, WorkerApi,
+    OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -42,6 +42,19 @@ impl ConnectorConfig for Settings {
 
     fn place(&self) -> String {
         "attic:9".to_owned()
+    }
+
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        (self.role() == ConnectorRole::Egress).then_some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: std::time::Duration::ZERO,
+        })
     }
 
     fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {

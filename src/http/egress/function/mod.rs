@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::connector::{
-    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutgoingValue, SendError,
+    Connector, ConnectorConfig, ConnectorRole, ConnectorStart, OutboxPolicy, OutgoingValue, SendError,
 };
 use fogfun_core::value::TypeName;
 
@@ -47,16 +47,25 @@ impl ConnectorConfig for FunctionEgressConfig {
         "a function of the application".to_owned()
     }
 
+    fn outbox_policy(&self) -> Option<OutboxPolicy<'_>> {
+        Some(OutboxPolicy {
+            orders_by_sender: false,
+            has_expiring_backlog: false,
+            outbox_owner: None,
+            order_key: None,
+            skips_message_ids: false,
+            answers_questions: false,
+            takes_requests: false,
+            rate_interval: self.spacing,
+        })
+    }
+
     fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(connector::FunctionEgress::new(now, self, &start))
     }
 
     fn follows_clock(&self) -> bool {
         self.give_up_after.is_some()
-    }
-
-    fn rate_interval(&self) -> std::time::Duration {
-        self.spacing
     }
 
     fn show(&self, value: &OutgoingValue<'_>) -> Result<(String, Vec<u8>), String> {
