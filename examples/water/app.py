@@ -10,6 +10,8 @@ from fogfun import App, Field, Function, Key, Output, Reject, Window, on, on_win
 
 app = App("water", zone="Europe/Berlin")
 INTERVAL = timedelta(minutes=30)
+LITRES_MAX = 2500
+"""The most that a house's meter can count in one interval."""
 
 
 @dataclass
@@ -17,6 +19,11 @@ class Reading:
     time: datetime
     litres: int
     """What the meter's dial shows."""
+
+    def can_follow(self, earlier: Reading) -> bool:
+        """A small step back is accepted, because it takes back a small error, which keeps the bill exact."""
+        intervals = max((self.time - earlier.time) / INTERVAL, 1)
+        return -LITRES_MAX <= self.litres - earlier.litres <= LITRES_MAX * intervals
 
 
 @dataclass
@@ -38,6 +45,7 @@ class Meter(Function, app=app):
     application: str = ""
     serial: int | None = None
     last: Reading | None = None
+    counted: Reading | None = None
     month: str = ""
     this_month: int = 0
     last_month: int = 0
@@ -56,9 +64,22 @@ class Meter(Function, app=app):
                 continue
             # A replaced meter has another serial number, and its dial begins anywhere.
             if self.last and object.serial == self.serial:
-                self.hours.add(reading.litres - self.last.litres, reading.time - INTERVAL)
+                self._count(reading, self.last)
+            else:
+                self.counted = reading
             self.serial = object.serial
             self.last = reading
+
+    def _count(self, reading: Reading, last: Reading) -> None:
+        """Skips a wrong reading. If the dial stays at its new value, counting resumes with its next step."""
+        if self.counted and reading.can_follow(self.counted):
+            before = self.counted
+        elif reading.can_follow(last) and reading.litres > last.litres:
+            before = last
+        else:
+            return
+        self.hours.add(reading.litres - before.litres, reading.time - INTERVAL)
+        self.counted = reading
 
     # After a longer silence, the next uplink has only readings from after the open hour, so none is late.
     @on_window(timedelta(hours=1), silence=timedelta(hours=13))

@@ -39,6 +39,23 @@ class WaterTest(unittest.TestCase):
             self.assertTrue(all(months))
             self.assertEqual(harness.state(Meter, house.id, "leak"), house.leaks)
 
+    def test_a_wrong_reading_adds_no_litres(self) -> None:
+        for dials, expected in [
+            ([9000, 9010, 3, 9020, 9030], [10, 10, 10]),
+            ([9000, 9010, 3, 3, 9020], [10, 10]),
+            ([9000, 9010, 999_999, 9020, 9030], [10, 10, 10]),
+            ([9000, 9010, 0, 5, 15], [10, 5, 10]),
+            ([9000, 9110, 9020], [110, -90]),
+        ]:
+            harness = Harness(app, start=START + timedelta(hours=6))
+            history = [{"time": START + timedelta(hours=n), "litres": dial} for n, dial in enumerate(dials)]
+            uplink = {"object": {"serial": 1, "history": history}}
+            published = harness.publish("application/town/device/a/event/up", uplink).published
+            published += harness.advance(timedelta(days=1)).published
+
+            hours = [value["litres"] for topic, value in published if topic.endswith("/use")]
+            self.assertEqual(hours, expected, dials)
+
     def test_the_valve_gets_a_downlink(self) -> None:
         harness = Harness(app, start=START + timedelta(hours=6))
         house = House(0, START)

@@ -172,7 +172,7 @@ class Applications(unittest.TestCase):
     def test_the_water_example_passes_its_tests(self) -> None:
         with mock.patch.dict(os.environ, METERS=str(quick_or_thorough(15, 200))):
             result = python(ROOT / "examples/water", "-m", "unittest")
-        self.assertRegex(result.stderr, r"Ran 2 tests.*\s+OK")
+        self.assertRegex(result.stderr, r"Ran 3 tests.*\s+OK")
 
     def test_the_shops_example_passes_its_tests(self) -> None:
         with mock.patch.dict(os.environ, SHOP="north"):

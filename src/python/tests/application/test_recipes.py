@@ -10,7 +10,7 @@ from fogfun.testing import Harness
 from tests.support import ROOT, load
 
 GUIDE = ROOT / "docs/guide"
-NAMES = ["recipes.md", "http-egress.md", "python.md", "flink.md"]
+NAMES = ["recipes.md", "http-egress.md", "python.md", "flink.md", "windows.md"]
 PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
 LEAK = "Sending results over HTTP"
 FORECAST = "An answer from a web service"
@@ -113,16 +113,24 @@ class Recipes(unittest.TestCase):
             ([9999, 500, 501], 1),
             ([500, 519, 539, 540], 20),
             ([0, 1, 2], 1),
+            ([1600, 1600.25, 1470, 1600.5], 0.5),
+            ([500, 501, 0, 0.25, 1], 1.75),
         ]:
             daily = harness_of("Energy per day")
             lasting = harness_of("A new device with the old history")
             lasting.call("home/plug", "x", "assign", "fridge")
+            hourly = harness_of("Power and meters")
+            hours = []
             for kwh in readings:
                 daily.publish("zigbee2mqtt/x/plug", {"energy": kwh})
                 lasting.publish("zigbee2mqtt/x/plug", {"energy": kwh})
+                hourly.publish("sensor/x", {"kwh": kwh})
+                hours += [hour["kwh"] for hour in values(hourly.advance(3600))]
 
             self.assertEqual(daily.state("home/plug", "x", "today"), expected, readings)
             self.assertEqual(lasting.state("home/appliance", "fridge", "total"), expected, readings)
+            self.assertGreaterEqual(min(hours), 0, readings)
+            self.assertAlmostEqual(sum(hours), expected, msg=readings)
 
     def test_a_record_without_a_reading_adds_no_energy(self):
         steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
