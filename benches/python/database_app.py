@@ -1,5 +1,6 @@
-"""Writes a row for each reading: as an output, which connects for each call as the guide does."""
+"""Writes a row for each reading: as an output. Like the guide, it keeps only a connection to SQLite."""
 
+import functools
 import itertools
 import os
 from contextlib import closing
@@ -11,10 +12,20 @@ app = App("bench")
 calls = itertools.count()
 
 
+@functools.cache
+def kept_table(file: str) -> Table:
+    return Table(file)
+
+
 def write(readings: list[Delivery[float]]) -> None:
     call = next(calls)
-    with closing(Table(os.environ["DATABASE"])) as table:
-        table.commit_rows([(it.key, it.id, it.value, call) for it in readings])
+    rows = [(it.key, it.id, it.value, call) for it in readings]
+    address = os.environ["DATABASE"]
+    if address.startswith("postgresql:"):
+        with closing(Table(address)) as table:
+            table.commit_rows(rows)
+    else:
+        kept_table(address).commit_rows(rows)
 
 
 class Sensor(Function, app=app):

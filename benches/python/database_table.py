@@ -12,6 +12,8 @@ CREATE = """CREATE TABLE readings (
     line {line} PRIMARY KEY, key text NOT NULL UNIQUE, sensor text, celsius real, call integer
 )"""
 INSERT = "INSERT INTO readings (key, sensor, celsius, call) VALUES (?, ?, ?, ?) ON CONFLICT (key) DO NOTHING"
+INSERT_COLUMNS = """INSERT INTO readings (key, sensor, celsius, call)
+    SELECT * FROM unnest(%s::text[], %s::text[], %s::real[], %s::integer[]) ON CONFLICT (key) DO NOTHING"""
 
 
 class Table:
@@ -38,7 +40,10 @@ class Table:
 
     def commit_rows(self, rows: list[tuple[str, str, float, int]]) -> None:
         self.connection.execute("BEGIN")
-        self.connection.cursor().executemany(self.insert_statement, rows)
+        if self.is_postgres:
+            self.connection.execute(INSERT_COLUMNS, [list(column) for column in zip(*rows, strict=True)])
+        else:
+            self.connection.executemany(INSERT, rows)
         self.connection.execute("COMMIT")
 
     def last_line(self) -> int:

@@ -8,21 +8,28 @@ from fogfun import App, Delivery, Function, Output, on_request
 
 app = App("shop", port=int(os.environ["PORT"]))
 
-INSERT = "INSERT INTO sales (key, till, number) VALUES (%s, %s, %s) ON CONFLICT (key) DO NOTHING"
+INSERT = """
+INSERT INTO sales (key, till, number)
+    SELECT * FROM unnest(%s::text[], %s::text[], %s::integer[])
+    ON CONFLICT (key) DO NOTHING
+"""
 
 
 def write(sales: list[Delivery[int]]) -> None:
     # The trial kills this process.
     pathlib.Path("writer.pid").write_text(str(os.getpid()))
 
+    rows = [(sale.key, sale.id, sale.value) for sale in sales]
     with psycopg.connect(
         os.environ["DATABASE"],
         connect_timeout=10,
         keepalives_idle=10,
+        keepalives_interval=5,
         tcp_user_timeout=20_000,
-        options="-c statement_timeout=15s",
     ) as db:
-        db.cursor().executemany(INSERT, [(sale.key, sale.id, sale.value) for sale in sales])
+        db.execute("SET LOCAL statement_timeout = '15s'")
+        db.execute("SET LOCAL idle_in_transaction_session_timeout = '15s'")
+        db.execute(INSERT, [list(column) for column in zip(*rows, strict=True)])
         db.commit()
         # The trial locks this table to stop a call after its commit.
         db.execute("SELECT FROM gate")

@@ -1,4 +1,4 @@
-"""A loop device with ext4, which counts the bytes that an SD card would get."""
+"""A loop device with ext4, which counts the bytes that an SD card would get, and can lose its power."""
 
 import os
 import pathlib
@@ -16,11 +16,23 @@ class Card:
         # Otherwise the kernel initialises the file system during the measurement.
         options = ["-b", 4096, "-E", "lazy_itable_init=0,lazy_journal_init=0"]
         self.bed.run("mkfs.ext4", *options, "card.image", "512M").check_returncode()
-        self.bed.run("mount", "-o", "loop,noatime", "card.image", self.directory).check_returncode()
+        self.mount()
         return self
 
     def __exit__(self, *_):
         self.bed.run("umount", "--lazy", self.directory)
+
+    def mount(self):
+        self.bed.run("mount", "-o", "loop,noatime", "card.image", self.directory).check_returncode()
+
+    def cut_power(self, kill_writers):
+        """Loses all that the kernel has not written to the device yet. The writers must be idle."""
+        self.bed.run("cp", "--sparse=always", "card.image", "cut.image").check_returncode()
+        kill_writers()
+
+        self.bed.run("umount", "--lazy", self.directory).check_returncode()
+        self.bed.run("mv", "cut.image", "card.image").check_returncode()
+        self.mount()
 
     def written_bytes(self):
         self.bed.run("sync", "--file-system", self.directory).check_returncode()

@@ -1,4 +1,4 @@
-"""A real PostgreSQL on loopback, with its default durability. It needs Debian's `postgresql`, and psycopg."""
+"""A real PostgreSQL with its default durability, and a pooler. It needs Debian's packages, and psycopg."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import pathlib
 import shutil
 import signal
+import textwrap
 from collections.abc import Iterator
 from typing import Any
 
@@ -18,12 +19,16 @@ OWNER = {"user": "nobody"} if os.getuid() == 0 else {}
 
 
 class Postgres:
-    """A new database in the bed's directory, which runs within a `with` block."""
+    """A new database in the bed's directory, which runs within a `with` block.
 
-    def __init__(self, bed: Bed) -> None:
+    It trusts the whole subnet of `host`, so another address than loopback must be in a network namespace.
+    """
+
+    def __init__(self, bed: Bed, host: str = "127.0.0.1") -> None:
         self.bed = bed
+        self.host = host
         self.port = bed.port()
-        self.address = f"postgresql://trial@127.0.0.1:{self.port}/postgres"
+        self.address = f"postgresql://trial@{host}:{self.port}/postgres"
 
     def __enter__(self) -> Postgres:
         data = self.bed.directory / "postgres"
@@ -35,6 +40,7 @@ class Postgres:
         options = ["--username=trial", "--auth=trust", "--locale=C", "--encoding=UTF8", "--no-sync"]
         initdb = self.bed.start("postgres", program("initdb"), data, *options, **OWNER)
         assert initdb.wait() == 0, "initdb has failed"
+        (data / "pg_hba.conf").write_text("host all all samenet trust\n")
         self.start()
         return self
 
@@ -42,7 +48,7 @@ class Postgres:
         self.crash()
 
     def start(self) -> None:
-        options = ["-D", "postgres", "-h", "127.0.0.1", "-p", self.port, "-k", ""]
+        options = ["-D", "postgres", "-h", self.host, "-p", self.port, "-k", ""]
         self.process = self.bed.start("postgres", program("postgres"), *options, **OWNER)
         until("PostgreSQL answers", lambda: self.run("SELECT 1"), transient=[psycopg.OperationalError])
 
@@ -66,6 +72,32 @@ class Postgres:
 
     def has_waiting_statement(self) -> bool:
         return bool(self.run("SELECT pid FROM pg_locks WHERE NOT granted"))
+
+
+class PgBouncer:
+    """A pooler that lends its one connection to a client for a transaction. It ends with the server's bed."""
+
+    def __init__(self, server: Postgres) -> None:
+        port = server.bed.port()
+        self.address = f"postgresql://trial@{server.host}:{port}/postgres"
+        settings = f"""
+            [databases]
+            postgres = host={server.host} port={server.port} user=trial
+            [pgbouncer]
+            listen_addr = {server.host}
+            listen_port = {port}
+            unix_socket_dir =
+            auth_type = any
+            pool_mode = transaction
+            default_pool_size = 1
+        """
+        server.bed.write("pgbouncer.ini", textwrap.dedent(settings)).chmod(0o644)
+        server.bed.start("pgbouncer", "pgbouncer", "pgbouncer.ini", **OWNER)
+        until("PgBouncer answers", self.answers, transient=[psycopg.OperationalError])
+
+    def answers(self) -> bool:
+        with psycopg.connect(self.address):
+            return True
 
 
 def program(name: str) -> str:

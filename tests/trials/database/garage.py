@@ -1,0 +1,58 @@
+"""The garage of docs/guide/database.md on a real node. Its code is read from the page."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+import pages
+from processes import Bed, Node, until
+
+PAGE = "database.md"
+OUTPUT = "garage/write"
+MODULE = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\nkind: fogfun.mqtt.v1/listener\nspec: {}\n"
+
+
+def code_for_sqlite() -> str:
+    return pages.block(PAGE, "A table of events in SQLite", "python", 1)
+
+
+def code_for_server(heading: str) -> str:
+    """Makes the changes that this section of the page asks for."""
+    section = (pages.GUIDE / PAGE).read_text(encoding="utf-8").partition(f"\n## {heading}\n")[2]
+    refused = re.findall(r"`(refused=\[.*?\])`", section)[0]
+    code = re.sub(r"refused=\[.*?\]", refused, code_for_sqlite())
+    return insert_before(code, "class Car(", pages.block(PAGE, heading, "py", 1))
+
+
+def insert_before(code: str, place: str, lines: str) -> str:
+    """Inserts the lines at each occurrence of `place`, which begins a line."""
+    assert f"\n{place}" in code, f"the page's code has no line that begins with `{place}`"
+    return code.replace(f"\n{place}", f"\n{lines}\n{place}")
+
+
+class Garage(Node):
+    """A node whose listener has the standard port. `host` is a command that enters its network namespace."""
+
+    def __init__(self, bed: Bed, program: str, code: str, variables: list[str], host: Sequence[str] = ()):
+        self.host = host
+        bed.write("app.py", code)
+        bed.write("module.yaml", MODULE)
+        super().__init__(bed, program, "node", "module.yaml", through=[*host, "env", *variables])
+
+    def publish(self, topic: str, payload: object) -> None:
+        until("the node serves", self.is_serving)
+        command = [*self.host, "mosquitto_pub", "-q", 1, "-t", topic, "-m", payload]
+        self.bed.run(*command).check_returncode()
+
+    def enter(self, car: str) -> None:
+        self.publish(f"gate/{car}/in", "north")
+
+    def leave(self, car: str, cents: int) -> None:
+        self.publish(f"gate/{car}/out", cents)
+
+    def await_empty_outbox(self) -> None:
+        until("the outbox is empty", lambda: self.sessions().get(OUTPUT, {}).get("outbox_entries") == 0)
+
+    def await_dead_letters(self, count: int) -> None:
+        until(f"{count} dead letters exist", lambda: self.ask("dlq", "list").count(OUTPUT) == count)

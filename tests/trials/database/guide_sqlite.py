@@ -1,0 +1,116 @@
+"""Tests the guide's code for SQLite: power cuts, times, refused rows, and a file that changes under it.
+
+`guide` beside it starts it, with the binary as its argument.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+
+from card import Card
+from garage import Garage, code_for_sqlite, insert_before
+from processes import Bed, claim, until
+
+FILE = "card/garage.db"
+POWER_CUTS = 3
+REJECT_WHILE_BROKEN = """\
+        if os.path.exists("broken"):
+            raise __import__("fogfun").Reject("broken")"""
+
+
+def sql(bed: Bed, statement: str, file: str = FILE) -> list[str]:
+    result = bed.run("sqlite3", "-cmd", ".timeout 60000", file, statement)
+    assert result.returncode == 0, result.stderr
+    return list(result.stdout.splitlines())
+
+
+def cars(bed: Bed, file: str = FILE) -> list[str]:
+    return sql(bed, "SELECT car FROM events ORDER BY number", file)
+
+
+def book(garage: Garage, car: str) -> None:
+    """Returns when the node has dropped the event. It does not open the database, which would change it."""
+    garage.enter(car)
+    until("the car has entered", lambda: "entered" in garage.ask("state", "get", "garage/car", car))
+    garage.await_empty_outbox()
+
+
+def try_power_cuts(garage: Garage, card: Card) -> None:
+    """Only the database is on the card, so the node never repeats a row that the cut has lost."""
+    booked = []
+    for cut in range(POWER_CUTS):
+        for number in range(cut + 1):
+            booked.append(f"cut-{cut}-{number}")
+            book(garage, booked[-1])
+
+        card.cut_power(garage.kill)
+        garage.start()
+        assert cars(garage.bed) == booked, f"the table has {cars(garage.bed)} of {booked}"
+    claim(f"the table has each row after {POWER_CUTS} power cuts")
+
+
+def try_times(garage: Garage, _: Card) -> None:
+    bed = garage.bed
+    book(garage, "early")
+    broken = bed.write("broken", "")
+    garage.enter("retried")
+    garage.leave("retried", 5)
+    until("both records have failed", lambda: garage.ask("dlq", "list").count("gate/retried/") == 2)
+
+    # SQLite's form has whole seconds.
+    time.sleep(1)
+    [limit] = sql(bed, "SELECT datetime('now')")
+    time.sleep(1)
+    broken.unlink()
+    garage.ask("dlq", "retry", "garage/car/retried")
+    book(garage, "late")
+    until("the table has all rows", lambda: len(cars(bed)) == 4)
+
+    recent = sql(bed, f"SELECT car FROM events WHERE time > '{limit}' AND time <= datetime('now')")
+    assert recent == ["late"], f"the events since {limit} are {recent}: {sql(bed, 'SELECT * FROM events')}"
+    claim("times compare with those of SQLite's functions, and a retried record keeps its time")
+
+
+def try_huge_number(garage: Garage, _: Card) -> None:
+    garage.leave("huge", 2**63)
+    garage.enter("next")
+    garage.await_dead_letters(1)
+    until("the next row arrives", lambda: cars(garage.bed) == ["next"])
+    claim("a number beyond 64 bits becomes one dead letter, and the next row arrives")
+
+
+def try_other_files(garage: Garage, _: Card) -> None:
+    bed = garage.bed
+    book(garage, "saved")
+    sql(bed, ".backup card/copy.db")
+
+    for command, kept in [
+        (f"sqlite3 {FILE} '.restore card/copy.db'", ["saved"]),
+        (f"cp card/copy.db card/new.db && mv card/new.db {FILE}", ["saved"]),
+        (f"rm {FILE}", []),
+        (f"rm {FILE}*", []),
+        (f"mv {FILE} card/archive.db", []),
+    ]:
+        book(garage, f"before-{time.monotonic_ns()}")
+        rows_before = cars(bed)
+        bed.run("sh", "-c", command).check_returncode()
+        car = f"after-{time.monotonic_ns()}"
+        book(garage, car)
+        assert cars(bed) == [*kept, car], f"after `{command}`, the table has {cars(bed)}"
+        assert sql(bed, "PRAGMA integrity_check") == ["ok"]
+
+    assert cars(bed, "card/archive.db") == rows_before
+    claim("the next row reaches a file that was restored, replaced or deleted; a moved file keeps its rows")
+
+
+def main(program: str) -> None:
+    code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
+    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files]:
+        with Bed() as bed, Card(bed, "card") as card:
+            bed.run("ip", "link", "set", "lo", "up").check_returncode()
+            trial(Garage(bed, program, code, [f"DATABASE={FILE}"]), card)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
