@@ -283,3 +283,10 @@ fn the_sample_of_0b7a19d_has_the_client_with_a_will() {
     let stored = include_bytes!("../../tests/golden/0b7a19d-client-with-will");
     assert_eq!(released_log("0b7a19d/home")[&b"\x00\x00\x10lamp"[..]], stored);
 }
+
+/// The listener's tests decode these bytes.
+#[test]
+fn the_sample_of_fab3bac_has_the_client_with_a_will_and_its_device() {
+    let stored = include_bytes!("../../tests/golden/fab3bac-client-with-will");
+    assert_eq!(released_log("fab3bac/home")[&b"\x00\x00\x10lamp"[..]], stored);
+}

@@ -5,8 +5,10 @@
 //! file `readings`. The attic has one more, which was too warm and whose alarm was never published. The
 //! kitchen also has one more, whose alarm is a pending timer. One reading of the cellar is a dead letter.
 
+mod books;
 mod carried;
 mod classes;
+mod cluster;
 mod connectors;
 mod objects;
 mod outputs;

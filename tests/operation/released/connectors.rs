@@ -32,6 +32,7 @@ fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("da97ada/fridges");
     assert_fridges_are_whole("8a4b1a8/fridges");
     assert_fridges_are_whole("54eec73/fridges");
+    assert_fridges_are_whole("fab3bac/fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -67,6 +68,7 @@ fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("da97ada/listener");
     assert_listener_is_whole("8a4b1a8/listener");
     assert_listener_is_whole("54eec73/listener");
+    assert_listener_is_whole("fab3bac/listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

@@ -16,13 +16,14 @@ use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
-const SAMPLES: [Sample; 6] = [
+const SAMPLES: [Sample; 7] = [
     Sample { archive: "b7648e9/questions", key: "5fa0509f13588df9-19-1-77b1e607" },
     Sample { archive: "8ab88cc/questions", key: "cc930364516508b3-19-1-77b1e607" },
     Sample { archive: "0d7a165/questions", key: "e16af3b9fcaabf25-19-1-77b1e607" },
     Sample { archive: "da97ada/questions", key: "cc3ac85c6d97b21c-19-1-77b1e607" },
     Sample { archive: "8a4b1a8/questions", key: "fee147815be875a5-19-1-77b1e607" },
     Sample { archive: "54eec73/questions", key: "5956cc13d7d7fffc-19-1-77b1e607" },
+    Sample { archive: "fab3bac/questions", key: "aa1a93c9510dc149-19-1-77b1e607" },
 ];
 
 struct Sample {

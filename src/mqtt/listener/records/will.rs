@@ -143,4 +143,12 @@ mod tests {
         let fields = will.record.fields();
         assert_eq!((fields.topic, fields.payload, fields.retain), ("lamp/state", &b"offline"[..], true));
     }
+
+    #[test]
+    fn the_device_whose_key_fab3bac_has_stored_is_recognised() {
+        let stored = include_bytes!("../../../../tests/golden/fab3bac-client-with-will");
+        let session: StoredSession<'_> = minicbor::decode(stored).unwrap();
+        let will = Will::inherit(&session.will.unwrap()).unwrap();
+        assert_eq!(session.device.map(DeviceKey), Some(will.device(IpAddr::from([127, 0, 0, 1]), "")));
+    }
 }
