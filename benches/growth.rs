@@ -169,12 +169,13 @@ impl Bench {
         self.load.settle();
         let log = self.node.log();
         let address = log.rsplit("page is at http://").next().unwrap().split('/').next().unwrap();
+        let key = std::fs::read_to_string(self.node.data().join("page-key")).unwrap();
         let delays = std::thread::scope(|scope| {
             let probes = scope.spawn(|| self.load.open_loop(PROBES.0, PROBES.1));
             while let Some(path) = path
                 && !probes.is_finished()
             {
-                get(address, path);
+                get(address, key.trim(), path);
             }
             probes.join().unwrap()
         });
@@ -197,9 +198,11 @@ impl Bench {
     }
 }
 
-fn get(address: &str, path: &str) {
+fn get(address: &str, key: &str, path: &str) {
     let mut stream = TcpStream::connect(address).unwrap();
-    let request = format!("GET /v1/{path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    let request = format!(
+        "GET /v1/{path} HTTP/1.1\r\nhost: {address}\r\nfogfun-key: {key}\r\nconnection: close\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

@@ -78,14 +78,19 @@ fn is_of_node(directory: &Path) -> bool {
 
 /// Adds `--data` or `--on` to a suggested `fogfun` command, so that it works in the user's own shell.
 pub(super) fn with_data(command: &str, data: &Path) -> String {
-    match std::env::var(ADDRESSED_AS) {
-        Ok(login) if command.starts_with("fogfun ") => {
+    match addressed_as() {
+        Some(login) if command.starts_with("fogfun ") => {
             let command =
                 if data == Path::new(OF_SERVICE) { command } else { &wording::with_data(command, data) };
             format!("{command} --on {}", wording::shell_quoted(&login))
         }
         _ => wording::with_data(command, data),
     }
+}
+
+/// Returns the SSH login of this board, if the command runs through `--on`.
+pub(super) fn addressed_as() -> Option<String> {
+    std::env::var(ADDRESSED_AS).ok()
 }
 
 /// Whether this command is a step of `deploy`, which tells the user what to do next.

@@ -3,6 +3,7 @@
 
 mod all_values;
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
@@ -14,13 +15,15 @@ use fogfun_advice::processes::{summarise_processes, summarise_replicas};
 use fogfun_advice::sites;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::admin::status::{ClusterStatus, JournalStatus};
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AdminRequest, LISTENER_NAME, Status};
+use fogfun_host::operator::page_key;
 use fogfun_host::ram;
 use fogfun_process::clock::{LocalTime, wall_ms};
 use fogfun_process::logger::printable;
 
 use self::all_values::print_all;
-use super::data::with_data;
+use super::data::{addressed_as, with_data};
 use super::terminal::{BOLD, ColourMode, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped, is_or_are};
 use super::{Exit, Failure, arguments, ask, print};
@@ -67,6 +70,10 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     if ram::holds(&arguments.data) {
         let command = with_data("fogfun doctor", &arguments.data);
         rows.insert(0, ("Data", format!("in RAM, so a reboot erases all state: {command}")));
+    }
+    // The link has the page's key, and output that does not go to a terminal may end in a log.
+    if io::stdout().is_terminal() {
+        rows.extend(page_rows(&status, &arguments.data));
     }
     lines.extend(
         rows.iter()
@@ -189,6 +196,24 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows.extend(status.flink().map(|flink| ("Flink", flink.words())));
     rows.extend(boards);
     rows
+}
+
+/// The link to a page on loopback, and with `--on` the tunnel that it needs.
+fn page_rows(status: &Status, data: &Path) -> Vec<(&'static str, String)> {
+    let Some(address) = status.node.page.filter(|address| address.ip().is_loopback()) else {
+        return Vec::new();
+    };
+
+    let link = ("Page", page_key::link(address, data));
+    match addressed_as() {
+        None => vec![link],
+        // No tunnel to the board reaches a container's loopback.
+        Some(_) if status.node.platform.is_contained() => Vec::new(),
+        Some(login) => {
+            let tunnel = shell_quoted(&format!("{}:{address}", address.port()));
+            vec![link, ("", format!("while this runs: ssh -L {tunnel} {}", shell_quoted(&login)))]
+        }
+    }
 }
 
 /// Returns the end of the row "Running", which is empty without MQTT sessions.

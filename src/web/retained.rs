@@ -13,21 +13,12 @@ pub struct RetainedQuery {
     pub entries_max: u32,
 }
 
-/// What a client of the page may read of the retained values.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RetainedAccess {
-    /// The search ignores the values too, because its matches would reveal them.
-    TopicsOnly,
-    TopicsAndValues,
-}
-
 pub struct RetainedSearch {
     /// The wanted text, in lower case.
     text: String,
     /// The wanted text as a topic filter, such as `relay/#`, if it is a valid one.
     filter: Option<TopicPattern>,
     entries_max: usize,
-    access: RetainedAccess,
     /// The node's runtime time, by which values expire.
     now_ms: u64,
     found: Vec<Value>,
@@ -36,13 +27,13 @@ pub struct RetainedSearch {
 }
 
 impl RetainedSearch {
-    pub fn new(query: RetainedQuery, access: RetainedAccess, now_ms: u64) -> Self {
+    pub fn new(query: RetainedQuery, now_ms: u64) -> Self {
         let text = query.text.unwrap_or_default();
         let has_wildcard = text.contains(['+', '#']);
         let filter = if has_wildcard { TopicPattern::parse(text.trim()).ok() } else { None };
         let text = text.to_lowercase();
         let entries_max = query.entries_max as usize;
-        Self { text, filter, entries_max, access, now_ms, found: Vec::new(), after: query.after }
+        Self { text, filter, entries_max, now_ms, found: Vec::new(), after: query.after }
     }
 
     pub fn after(&self) -> Option<String> {
@@ -58,8 +49,7 @@ impl RetainedSearch {
                 continue;
             }
 
-            let has_value = self.access == RetainedAccess::TopicsAndValues;
-            let value = has_value.then(|| shown(&AdminValue::short("", retained.payload)));
+            let value = shown(&AdminValue::short("", retained.payload));
             self.found.push(json!({ "topic": AdminValue::beginning(retained.topic), "value": value }));
             if self.found.len() == self.entries_max {
                 self.after = Some(retained.cursor());
@@ -74,8 +64,7 @@ impl RetainedSearch {
     }
 
     pub fn into_answer(self) -> Value {
-        let has_values = self.access == RetainedAccess::TopicsAndValues;
-        json!({ "retained": self.found, "next": self.after, "has_values": has_values })
+        json!({ "retained": self.found, "next": self.after })
     }
 
     fn matches(&self, retained: &StoredRetained<'_>) -> bool {
@@ -83,6 +72,6 @@ impl RetainedSearch {
         let is_in_value = || str::from_utf8(retained.payload).is_ok_and(has_text);
         has_text(retained.topic)
             || self.filter.as_ref().is_some_and(|filter| filter.matches(retained.topic))
-            || self.access == RetainedAccess::TopicsAndValues && is_in_value()
+            || is_in_value()
     }
 }

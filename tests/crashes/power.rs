@@ -261,7 +261,8 @@ fn record() -> Option<Recording> {
     let scripts = support::scratch("traced");
     let mut node = Node::new(&traced(scripts.path()), &module(broker.port), &[]);
     let board = node.write_file("board.toml", BOARD);
-    node.set_arguments(&["--board", board.to_str().unwrap()]);
+    // The page syncs the data directory for its key, which could hide a sync that the store lacks.
+    node.set_arguments(&["--board", board.to_str().unwrap(), "--page", "off"]);
     let root = node.data().parent().unwrap().to_owned();
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "subscriber", "out/#", Qos::ExactlyOnce);
     let per_phase = u64::from(per_second) * seconds / 3;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::classes::{Home, wait_subscribed};
 use super::objects::{expect, run, wait_topic};
-use crate::operation::page::{ask, page_port};
+use crate::operation::page::{ask, ask_with_key};
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -74,8 +74,7 @@ impl Plant {
     }
 
     fn page(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, Value) {
-        let headers = [&["host: localhost"], headers].concat();
-        let answer = ask(page_port(&self.node), method, path, &headers, &body.to_string());
+        let answer = ask_with_key(&self.node, method, path, headers, &body.to_string());
         (answer.status, serde_json::from_str(&answer.body).unwrap())
     }
 

@@ -68,6 +68,8 @@ fn the_plain_output_is_in_order_and_repeats_no_line() {
     let lines: Vec<_> = stdout.lines().filter_map(|line| line.trim_start().split_once(" s  ")).collect();
     assert!(lines.is_sorted_by_key(|(seconds, _)| seconds.parse::<f64>().unwrap()), "{stdout}");
     assert_eq!(stdout.matches("counted 640, in flight 0; 1 kill, 0 miscounts").count(), 1, "{stdout}");
+    // The demo has no page if other tests hold all of its ports.
+    assert_eq!(stdout.matches("/#key=").count(), stdout.matches("page is at").count(), "{stdout}");
     assert!(stdout.contains("for staying too warm"), "{stdout}");
 }
 

@@ -500,6 +500,18 @@ fn a_rust_application_is_rebuilt_and_a_failed_build_keeps_the_node() {
 }
 
 #[test]
+fn the_link_to_the_page_is_printed_once_with_its_key() {
+    let Some(mut user) = User::with_python() else { return };
+    user.create("--app");
+    user.start_serving();
+
+    let key = user.run("cat data/page-key").unwrap();
+    user.expect(&format!("/#key={key}"));
+    assert_eq!(user.output().matches("page is at").count(), 1, "{}", user.output());
+    user.interrupt();
+}
+
+#[test]
 fn a_project_with_objects_does_not_run_without_cargo() {
     let user = User::new();
     user.run("fogfun new --rust --app app").unwrap();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::classes::{Home, replace_by_app, wait_subscribed};
 use super::objects::{expect, wait_topic};
-use crate::operation::page::{ask, page_port};
+use crate::operation::page::ask_with_key;
 use crate::support::ingress;
 use crate::support::node::{self, Node};
 
@@ -62,7 +62,7 @@ fn with_meter(app: Option<&str>) -> Option<(Home, Node)> {
 }
 
 fn get(node: &Node, path: &str) -> Value {
-    let answer = ask(page_port(node), "GET", path, &["host: localhost"], "");
+    let answer = ask_with_key(node, "GET", path, &[], "");
     assert_eq!(answer.status, 200, "{path}: {answer:?}");
     serde_json::from_str(&answer.body).unwrap()
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use fogfun::state::key::Key;
 use fogfun::value::key_group::KeyGroup;
 
-use super::page::{ask, page_port};
+use super::page::ask_with_key;
 use crate::support::node::WAIT_MAX;
 use crate::support::trouble::Rig;
 use crate::support::wait_until;
@@ -42,7 +42,7 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     let spared = ids.iter().filter(|id| list.contains(*id)).count();
     assert!(ids.len() - 20 < spared, "{spared}");
     assert_eq!(rig.command(&["state", "get", "trouble/count", victim, "count"]).0, Some(4));
-    let get = |path: &str| ask(page_port(&rig.node), "GET", path, &["host: localhost"], "");
+    let get = |path: &str| ask_with_key(&rig.node, "GET", path, &[], "");
     let ids_page = get("/v1/ids");
     assert!(ids_page.body.contains("\"lacks\""), "{ids_page:?}");
     assert_eq!(get(&format!("/v1/state/trouble/count/{victim}")).status, 500);

@@ -1,15 +1,18 @@
-//! Promise: the page's API reports the node's state, and accepts changes only from the page itself.
+//! Promise: the page's API reports the node's state only after a login, and accepts changes only from the
+//! page itself.
 //!
 //! The tests talk to a real `examples/visitors` over sockets.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
+use crate::support::fetched::is_there;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::wait_until;
@@ -42,7 +45,12 @@ impl Visitors {
     }
 
     fn ask(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
-        ask(self.page, method, path, &[&["host: localhost"], headers].concat(), body)
+        ask_with_key(&self.node, method, path, headers, body)
+    }
+
+    /// Sends a request as another account on the board would.
+    fn ask_as_stranger(&self, method: &str, path: &str, headers: &[&str]) -> Answer {
+        ask(self.page, method, path, &[&["host: localhost"], headers].concat(), "")
     }
 
     fn token(&self) -> String {
@@ -57,10 +65,23 @@ impl Visitors {
 }
 
 /// The page's port, from the log of the node's last start.
-pub(crate) fn page_port(node: &Node) -> u16 {
+fn page_port(node: &Node) -> u16 {
     let log = node.log();
     let (_, behind) = log.rsplit_once("the page is at http://127.0.0.1:").expect(&log);
     behind.split('/').next().unwrap().parse().unwrap()
+}
+
+fn key(node: &Node) -> String {
+    std::fs::read_to_string(node.data().join("page-key")).unwrap().trim().to_owned()
+}
+
+fn key_header(node: &Node) -> String {
+    format!("fogfun-key: {}", key(node))
+}
+
+/// Sends a request to the node's page, as its owner does.
+pub(crate) fn ask_with_key(node: &Node, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
+    ask(page_port(node), method, path, &[&["host: localhost", &key_header(node)], headers].concat(), body)
 }
 
 #[derive(Debug)]
@@ -144,7 +165,8 @@ fn only_its_own_page_changes_anything_and_only_what_it_saw() {
     let path = format!("/v1/state/{GREETER}/Ada/visits");
     let token = visitors.token();
     let body = r#"{"text": "41", "was": "1"}"#;
-    let put = |headers: &[&str]| ask(visitors.page, "PUT", &path, headers, body).status;
+    let key = key_header(&visitors.node);
+    let put = |headers: &[&str]| ask(visitors.page, "PUT", &path, &[headers, &[&key]].concat(), body).status;
     let own = format!("origin: http://localhost:{}", visitors.page);
     let host = format!("host: localhost:{}", visitors.page);
     assert_eq!(put(&[&host]), 403, "without the token");
@@ -171,8 +193,9 @@ fn only_its_own_page_changes_anything_and_only_what_it_saw() {
 #[test]
 fn watchers_that_do_not_read_do_not_lock_others_out() {
     let visitors = Visitors::start(&ANY_PORT);
+    let key = key_header(&visitors.node);
     let watch =
-        || open(visitors.page, "GET", "/v1/watch?state=visitors/greeter/Ada", &["host: localhost"], "");
+        || open(visitors.page, "GET", "/v1/watch?state=visitors/greeter/Ada", &["host: localhost", &key], "");
     let mut reader = watch();
     assert!(head(&mut reader).starts_with("HTTP/1.1 200"), "it watches");
     // With the first watcher, these exceed the limit by one.
@@ -210,7 +233,7 @@ fn incomplete_bodies_do_not_lock_others_out() {
     };
     let mut strangers: Vec<TcpStream> = (0..31).map(|_| half(&["host: evil.example"])).collect();
     strangers.iter_mut().for_each(|stranger| assert!(head(stranger).starts_with("HTTP/1.1 403")));
-    let slow = head(&mut half(&["host: localhost", &visitors.token()]));
+    let slow = head(&mut half(&["host: localhost", &key_header(&visitors.node), &visitors.token()]));
     assert!(slow.starts_with("HTTP/1.1 408"), "{slow}");
 }
 
@@ -242,8 +265,116 @@ fn where_there_are_users_only_they_come_in() {
 
     let users = std::fs::read_to_string(data.join("users")).unwrap();
     std::fs::write(data.join("users"), users.replace("ada:", "#ada:")).unwrap();
-    assert_eq!(visitors.ask("GET", "/v1/now", &[], "").status, 200);
-    wait_until("the log warns", WAIT_MAX, || visitors.node.log().contains("the page needs no login"));
+    assert_eq!(visitors.ask("GET", "/v1/now", &[], "").status, 200, "the key counts again");
+    assert_eq!(visitors.ask_as_stranger("GET", "/v1/now", &[]).status, 401);
+}
+
+#[test]
+fn without_the_key_a_client_gets_only_the_files_of_the_page() {
+    let visitors = Visitors::start(&ANY_PORT);
+    visitors.visit("Ada");
+    let key = key(&visitors.node);
+    let token = visitors.token();
+    let state = format!("/v1/state/{GREETER}/Ada");
+    let in_query = format!("/v1/now?key={key}");
+    let requests = [
+        ("GET", "/v1/me"),
+        ("GET", "/v1/why"),
+        ("GET", "/v1/watch"),
+        ("GET", "/v1/programs"),
+        ("GET", "/v1/retained"),
+        ("GET", "/page-key"),
+        ("GET", &in_query),
+        ("GET", &state),
+        ("DELETE", &state),
+        ("POST", "/v1/records"),
+    ];
+    let wrong_logins = [
+        "accept: */*".to_owned(),
+        "fogfun-key:".to_owned(),
+        format!("fogfun-key: {}", &key[..31]),
+        format!("fogfun-key: {}", "0".repeat(32)),
+        format!("cookie: fogfun-key={key}"),
+    ];
+
+    for (method, path) in requests {
+        for login in &wrong_logins {
+            let answer = visitors.ask_as_stranger(method, path, &[login, &token]);
+            assert_eq!(answer.status, 401, "{method} {path}, {login}");
+            assert!(answer.body.contains("`fogfun status`") && !answer.body.contains(&key), "{answer:?}");
+            assert!(!answer.head.contains("Basic"), "a browser would ask for a password: {answer:?}");
+        }
+    }
+    assert_eq!(visitors.get(&state)["states"][0]["value"]["json"], 1);
+    assert_eq!(visitors.get("/v1/programs"), json!({ "programs": [] }));
+    for file in ["/", "/page.js"] {
+        assert_eq!(visitors.ask_as_stranger("GET", file, &[]).status, 200, "{file}");
+    }
+}
+
+#[test]
+fn the_key_is_private_and_lasts_until_its_file_is_deleted() {
+    let mut visitors = Visitors::start(&ANY_PORT);
+    let first = key(&visitors.node);
+    let file = visitors.node.data().join("page-key");
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
+    visitors.node.kill();
+    visitors.node.start();
+    assert_eq!(key(&visitors.node), first);
+
+    let me = visitors.ask("GET", "/v1/me", &[], "");
+    assert!(me.status == 200 && !me.head.contains("set-cookie"), "{me:?}");
+    let mut outputs = vec![visitors.node.log(), me.body];
+    for command in ["status", "status --all", "status --json", "doctor --json", "snapshot create -"] {
+        let output = visitors.node.command(&command.split(' ').collect::<Vec<_>>());
+        assert!(!output.stdout.is_empty(), "{command}: {output:?}");
+        outputs.push(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned());
+    }
+    for output in outputs {
+        assert!(!output.contains(&first), "{output}");
+    }
+
+    visitors.node.stop();
+    std::fs::remove_file(file).unwrap();
+    visitors.node.start();
+    visitors.page = page_port(&visitors.node);
+    assert_eq!(visitors.ask_as_stranger("GET", "/v1/me", &[&format!("fogfun-key: {first}")]).status, 401);
+    assert_eq!(visitors.ask("GET", "/v1/me", &[], "").status, 200);
+}
+
+#[test]
+fn status_prints_the_link_on_a_terminal() {
+    let visitors = Visitors::start(&ANY_PORT);
+    let status = |variables: &[(&str, &str)]| {
+        Command::new("python3")
+            .args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])", env!("CARGO_BIN_EXE_fogfun"), "status"])
+            .arg("--data")
+            .arg(visitors.node.data())
+            .envs(variables.iter().copied())
+            .output()
+            .map(|output| String::from_utf8(output.stdout).unwrap())
+            .map_err(|error| error.to_string())
+    };
+    let Some(here) = is_there("Python", status(&[])) else { return };
+
+    let port = visitors.page;
+    let link = format!("http://127.0.0.1:{port}/#key={}\r\n", key(&visitors.node));
+    assert!(here.contains(&link) && !here.contains("ssh"), "{here}");
+
+    let remote = status(&[("FOGFUN_ON", "pi@attic")]).unwrap();
+    let tunnel = format!("ssh -L {port}:127.0.0.1:{port} pi@attic");
+    let is_reachable = visitors.node.status().0["node"]["platform"] == "machine";
+    assert_eq!([remote.contains(&link), remote.contains(&tunnel)], [is_reachable; 2], "{remote}");
+}
+
+#[test]
+fn no_other_account_can_listen_at_the_other_address_of_localhost() {
+    let Some(_) = is_there("IPv6", TcpListener::bind("[::1]:0").map_err(|error| error.to_string())) else {
+        return;
+    };
+    let visitors = Visitors::start(&["--page", &free_port().to_string()]);
+    assert_eq!(TcpListener::bind(("::1", visitors.page)).unwrap_err().kind(), ErrorKind::AddrInUse);
 }
 
 #[test]

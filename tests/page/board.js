@@ -140,7 +140,7 @@ class Board {
         const max = Math.min(500, Number(query.get("max") ?? 50));
         const type = `${namespace}/${name}`;
         if (what === "now") return this.now();
-        if (what === "me") return { user: null, may_change: true, token: this.token };
+        if (what === "me") return { user: null, key_id: null, may_change: true, token: this.token };
         if (what === "sites") return this.sites ?? { summary: "0 of 0 sites are well", sites: [] };
         if (what === "boards") {
             const board = (name, more) => ({ name, is_here: false, serves: false, lacks: 0, away_ms: null, heard_by: [], ...more });

@@ -16,7 +16,8 @@ const MACHINES = ["pump", "fan", "dryer", "washer", "charger", "inverter", "free
 
 /**
  * Sends readings for `seconds`. Then it calls `look` with the page's address, a function that publishes, and
- * `{ data, client }`: the data directory, and the options with which Mosquitto's clients reach the node.
+ * `{ data, client, key }`: the data directory, the options with which Mosquitto's clients reach the node, and
+ * the page's key.
  */
 async function withHome({ machines, seconds, module = "module.yaml" }, look) {
     const data = fs.mkdtempSync(path.join(os.tmpdir(), "fogfun-home-"));
@@ -33,10 +34,10 @@ async function withHome({ machines, seconds, module = "module.yaml" }, look) {
     const publish = (topic, text, ...options) => execFileSync("mosquitto_pub", [...client, "-t", topic, "-m", text, ...options]);
 
     try {
-        while (node.exitCode === null && !await isListening(address)) await sleep(500);
+        while (node.exitCode === null && !await isListening(address, data)) await sleep(500);
         for (const machine of machines) publish(`tele/${machine}/main`, "800");
         await sendReadings(publish, seconds);
-        await look(address, publish, { data, client });
+        await look(address, publish, { data, client, key: keyOf(data) });
     } finally {
         node.kill();
         await exited;
@@ -44,7 +45,16 @@ async function withHome({ machines, seconds, module = "module.yaml" }, look) {
     }
 }
 
-const isListening = (address) => fetch(`${address}v1/now`).then((answer) => answer.json()).then(({ listener }) => listener, () => false);
+const keyOf = (data) => fs.readFileSync(path.join(data, "page-key"), "utf8").trim();
+
+async function isListening(address, data) {
+    try {
+        const answer = await fetch(`${address}v1/now`, { headers: { "fogfun-key": keyOf(data) } });
+        return (await answer.json()).listener;
+    } catch {
+        return false;
+    }
+}
 
 async function sendReadings(publish, seconds) {
     const anyOf = (choices) => choices[Math.floor(Math.random() * choices.length)];

@@ -22,8 +22,8 @@ after(() => browser.close());
 const sees = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
 const addUser = ({ data }) => execFileSync("fogfun", ["passwd", LOGIN.username, "--data", data], { input: LOGIN.password });
 
-async function read(address, path, login) {
-    const headers = login && { authorization: `Basic ${btoa(`${login.username}:${login.password}`)}` };
+async function read(address, path, { key, username, password }) {
+    const headers = key ? { "fogfun-key": key } : { authorization: `Basic ${btoa(`${username}:${password}`)}` };
     return (await fetch(`${address}v1/${path}`, { headers })).json();
 }
 
@@ -55,10 +55,10 @@ async function inspect(page, name) {
 }
 
 /** Repeats the washer's reading, slowly enough for the journal to keep each call. */
-async function sendIdleCalls(address, { client }) {
+async function sendIdleCalls(address, { client, key }) {
     for (let sent = 0; sent < IDLE_CALLS; sent += BATCH_CALLS) {
         execFileSync("mosquitto_pub", [...client, "-t", "tele/washer/main", "-l"], { input: "1800\n".repeat(BATCH_CALLS) });
-        await until(async () => (await read(address, "now")).waiting_count === 0);
+        await until(async () => (await read(address, "now", { key })).waiting_count === 0);
         await sleep(500);
     }
 }
@@ -164,24 +164,28 @@ test("a switch, a retained value and a printed line are found among 15 classes",
         }
     }));
 
-test("printed lines, and the values of a listener with an access list, need a login", OPTIONS, () =>
+test("the key and a user both show printed lines, and the values of a listener with an access list", OPTIONS, () =>
     withHome({ machines: [], seconds: 0, module: "guarded.yaml" }, async (address, publish, node) => {
         for (const topic of ["safe/a", "safe/b", "safe/c"]) publish(topic, "secret", "-r");
         const topics = ({ retained }) => retained.map(({ topic }) => topic);
-        const first = await read(address, "retained?find=safe&max=2");
-        assert.deepEqual(first.retained, [{ topic: "safe/a", value: null }, { topic: "safe/b", value: null }]);
-        assert.deepEqual(topics(await read(address, `retained?find=safe&after=${first.next}`)), ["safe/c"]);
-        assert.deepEqual(topics(await read(address, "retained?find=secret")), []);
+        const first = await read(address, "retained?find=safe&max=2", node);
+        assert.deepEqual(topics(first), ["safe/a", "safe/b"]);
+        assert.deepEqual(topics(await read(address, `retained?find=safe&after=${first.next}`, node)), ["safe/c"]);
+        assert.deepEqual(topics(await read(address, "retained?find=secret", node)), ["safe/a", "safe/b", "safe/c"]);
         for (const [filter, found] of [["safe/#", ["safe/a", "safe/b", "safe/c"]], ["+/b", ["safe/b"]], ["afe/#", []]]) {
-            assert.deepEqual(topics(await read(address, `retained?find=${encodeURIComponent(filter)}`)), found);
+            assert.deepEqual(topics(await read(address, `retained?find=${encodeURIComponent(filter)}`, node)), found);
         }
 
         await withPage(390, undefined, async (page) => {
             await page.goto(`${address}#retained`);
-            await sees(page, "values need a login to this page");
+            await sees(page, "Open this page with its link");
+            await inspect(page, "locked");
+            await page.goto(`${address}#key=${node.key}`);
+            await page.goto(`${address}#retained`);
+            await sees(page, "secret");
             await inspect(page, "guarded");
             await page.goto(`${address}#programs`);
-            await sees(page, "its lines need a login to the page");
+            await page.locator("main section h2", { hasText: "app.py" }).first().waitFor();
         });
 
         addUser(node);

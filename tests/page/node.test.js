@@ -63,7 +63,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     const sees = (text) => page.getByText(text).filter({ visible: true }).first().waitFor();
     const picture = async (name) => process.env.PICTURES && page.screenshot({ path: `${process.env.PICTURES}/node-${name}.png` });
 
-    await page.goto(address());
+    await page.goto(`${address()}#key=${fs.readFileSync(path.join(directory, "data/page-key"), "utf8").trim()}`);
     await sees("Running, and waiting for a first message");
     await sees("mosquitto_pub");
     await picture("first");

@@ -10,7 +10,7 @@ const zlib = require("zlib");
 const { chromium } = require("playwright-core");
 const { Board, HOSTILE, of, textOf } = require("./board");
 
-const PAGE_BYTES_MAX = 60_000;
+const PAGE_BYTES_MAX = 80_000;
 const CONTRAST_MIN = 5.5;
 /** A phone builds and compares this many elements in a few hundredths of a second. */
 const ELEMENTS_MAX = 8000;
@@ -636,7 +636,7 @@ promise("a message shows its number as it was sent", { day: "quiet" }, async ({ 
 
 promise("a long retained value has a limited height, and a binary one is marked", { viewport: PHONE }, async ({ page, open }) => {
     const retained = [{ topic: "big", value: textOf("x".repeat(1024)) }, { topic: "bin", value: { type: "fogfun.types/bytes", bytes: "/wAB" } }];
-    await page.route("**/retained?*", (route) => route.fulfill({ json: { retained, next: null, has_values: true } }));
+    await page.route("**/retained?*", (route) => route.fulfill({ json: { retained, next: null } }));
     await open("#retained");
     await sees(page, "base64: /wAB");
     assert.ok((await page.locator(".listed tr").first().boundingBox()).height < PHONE.height / 4);

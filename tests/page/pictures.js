@@ -33,10 +33,10 @@ async function pictures(browser, [directory = "target/page", only = ""]) {
 /** A real node with 3 and with 15 classes, after one rejected reading. */
 async function classes(browser, [directory = "target/page"]) {
     for (const machines of [[], MACHINES]) {
-        await withHome({ machines, seconds: 15 }, async (address, publish) => {
+        await withHome({ machines, seconds: 15 }, async (address, publish, { key }) => {
             publish("zigbee2mqtt/attic", '{"temperature": 900}');
             for (const [screen, viewport] of Object.entries(SCREENS)) {
-                const page = await open(browser, address, { viewport });
+                const page = await open(browser, `${address}#key=${key}`, { viewport });
                 await page.getByText("implausible").first().waitFor();
                 await page.screenshot({ path: `${directory}/classes-${3 + machines.length}-${screen}.png`, fullPage: true });
                 await page.close();
@@ -50,8 +50,8 @@ async function classes(browser, [directory = "target/page"]) {
  * desktop's `system-ui` than Debian's fallback font.
  */
 async function readme(browser) {
-    await withHome({ machines: [], seconds: 600 }, async (address) => {
-        const page = await open(browser, address, { viewport: { width: 1104, height: 800 }, deviceScaleFactor: 1.5, bypassCSP: true });
+    await withHome({ machines: [], seconds: 600 }, async (address, _publish, { key }) => {
+        const page = await open(browser, `${address}#key=${key}`, { viewport: { width: 1104, height: 800 }, deviceScaleFactor: 1.5, bypassCSP: true });
         // The header's last part is the name of the machine that takes the picture.
         await page.addStyleTag({ content: ":root { --sans: Inter, system-ui, sans-serif } header > p { visibility: hidden }" });
         await page.evaluate(() => dispatchEvent(new Event("resize")));

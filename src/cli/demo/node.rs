@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use fogfun_core::admin::{AdminRequest, Status};
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::operator::{PAGE_WORDS, admin};
+use fogfun_host::operator::admin;
+use fogfun_host::operator::page_key::{self, PageKey};
 use fogfun_process::children::end_with_parent;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use rustix::process::{Pid, Signal, kill_process};
@@ -56,8 +57,13 @@ impl NodeProcesses {
         } else {
             cluster(&node.directory, boards, &mut node.reserved)?
         };
+
+        // The boards share one key, so that the page stays open when another board takes over.
+        let key = PageKey::random().map_err(io::Error::other)?;
         for (number, arguments) in (1..).zip(arguments) {
             let data = node.directory.join(format!("data{number}"));
+            fs::create_dir(&data)?;
+            key.write(&data).map_err(io::Error::other)?;
             let port = reserve(&mut node.reserved)?;
             node.boards.push(DemoBoard { data, port, arguments, child: None });
         }
@@ -150,10 +156,9 @@ impl NodeProcesses {
         lines.get(start..).unwrap_or_default().join("\n")
     }
 
-    /// Returns the URL of the live page from the node's log.
+    /// Returns the link to the active board's live page.
     pub(super) fn page(&self) -> Option<String> {
-        let text = fs::read_to_string(self.log_path()).ok()?;
-        text.lines().rev().find_map(|line| Some(line.split_once(PAGE_WORDS)?.1.to_owned()))
+        self.boards.iter().find_map(|board| Some(page_key::link(board.status()?.node.page?, &board.data)))
     }
 
     fn log_path(&self) -> PathBuf {

@@ -153,7 +153,8 @@ impl<'a> DemoLoop<'a> {
         self.page = self.node.page();
         self.begin = Instant::now();
         if let Some(page) = &self.page {
-            self.add_news(format!("the live page is at {page}"));
+            // The table has the link in its head. Among its news, the link would wrap.
+            self.screen.add_news(&timed(self.begin.elapsed(), &format!("the live page is at {page}")));
         }
         self.kill_at = kill_times(self.begin, self.plan.time, self.plan.kills);
         self.publish_until_end()?;

@@ -8,7 +8,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::Status;
 use fogfun_disk::dev_mark;
 use fogfun_host::dev::DEV_VARIABLE;
-use fogfun_host::operator::admin;
+use fogfun_host::operator::{admin, page_key};
 use fogfun_process::children::end_with_parent;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -16,9 +16,9 @@ use super::debugger::Debugger;
 use crate::cli::arguments::Dev;
 use crate::cli::cargo::Project;
 use crate::cli::environment::DRY_RUN_VARIABLE;
-use crate::cli::print_error;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::wiring::OPENED_FILES_VARIABLE;
+use crate::cli::{print, print_error};
 
 /// Dropping this value stops the node.
 pub(super) struct NodeProcess<'a> {
@@ -33,6 +33,8 @@ pub(super) struct NodeProcess<'a> {
     pub(super) debugger: Option<Debugger>,
     /// Whether all sessions of the current process have been seen connected and subscribed.
     has_subscribed: bool,
+    /// The link to the live page that was printed last.
+    page_link: Option<String>,
     /// The node's identity, which is stored in its data directory. It is known once a start has succeeded.
     pub(super) identity: Option<u64>,
 }
@@ -46,6 +48,7 @@ impl<'a> NodeProcess<'a> {
             child: None,
             debugger: None,
             has_subscribed: false,
+            page_link: None,
             identity: None,
         }
     }
@@ -136,6 +139,7 @@ impl<'a> NodeProcess<'a> {
             && let Some(status) = self.status()
         {
             self.identity = identity_of(&status);
+            self.announce_page(&status);
             // A dry run does not wait for brokers, because typed records go straight to the node.
             let is_dry = self.dry_data.is_some();
             let mut sessions = status.connectors().filter(|session| !session.is_on_demand);
@@ -143,6 +147,16 @@ impl<'a> NodeProcess<'a> {
                 sessions.all(|session| (is_dry || session.is_connected()) && !session.subscribing);
         }
         Ok(self.has_subscribed)
+    }
+
+    /// Prints the link to the live page, unless it is the same as before the node's restart.
+    fn announce_page(&mut self, status: &Status) {
+        let Some(address) = status.node.page else { return };
+        let link = page_key::link(address, self.data());
+        if self.page_link.as_ref() != Some(&link) {
+            print(&format!("The live page is at {link}"));
+            self.page_link = Some(link);
+        }
     }
 
     /// Makes the node reload its programs. Returns `false` if the node itself must restart instead.

@@ -5,6 +5,7 @@
 //! default.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -250,6 +251,9 @@ pub struct HostStatus {
     /// Whether the node is still searching for stored states that no function uses.
     pub is_surveying_states: bool,
     pub http: HttpStatus,
+    /// The address of the live page, if the node serves it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<SocketAddr>,
     /// Set while MQTT clients cannot connect to the built-in listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shut_out: Option<ShutOut>,

@@ -4,6 +4,7 @@
 //! the next event, input or timeout. The shell never inspects the content of a message.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -39,7 +40,7 @@ use fogfun_process::signals::{self, ReloadCheck};
 use fogfun_worker::Suspect;
 use fogfun_worker::io::{Broadcast, ConnectorIndex, OperationNumber, ShellRequest, WorkerIndex, WorkerInput};
 use smol::LocalExecutor;
-use smol::channel::Sender;
+use smol::channel::{Receiver, Sender};
 
 use self::wait::WorkState;
 use super::error::RunError;
@@ -102,7 +103,7 @@ pub struct ShellConfig {
     /// open on a standby too.
     pub metrics: Option<MetricsPort>,
     /// The address of the live page.
-    pub page: Option<std::net::SocketAddr>,
+    pub page: Option<SocketAddr>,
     /// The listener's ports, if they were already bound during startup.
     pub ports: Option<Ports>,
     pub snapshots: snapshot::SnapshotSource,
@@ -119,7 +120,7 @@ pub struct PromotionResources {
     pub programs: Rc<ProgramRunner>,
     pub relay: Arc<RelayState>,
     /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
-    pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
+    pub http_ports: Vec<(SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
     pub commands: Arc<Inbox<MemberCommand>>,
     /// The messages that other boards were handling when they crashed, and that may have caused those
@@ -152,6 +153,8 @@ pub struct Shell {
     drivers: Vec<Box<dyn ConnectorDriver>>,
     /// Notifies the live page of a commit. The capacity is one, so notifications coalesce.
     page_commits: Sender<()>,
+    /// The address at which the live page listens, which may differ from the configured one.
+    page_address: Option<SocketAddr>,
     executor: Rc<LocalExecutor<'static>>,
     admin_requests: HashMap<u64, PendingAdminRequest>,
     admin_requests_sent: u64,
@@ -255,6 +258,7 @@ impl Shell {
             programs,
             drivers,
             page_commits: smol::channel::bounded(1).0,
+            page_address: None,
             executor,
             admin_requests: HashMap::new(),
             admin_requests_sent: 0,
@@ -326,7 +330,9 @@ impl Shell {
 
             self.drivers.iter_mut().try_for_each(|driver| driver.start()).map_err(RunError::Part)?;
             if let Some(address) = self.config.page {
-                self.page_commits = self.serve_page(address, data);
+                let (committed, commits) = smol::channel::bounded(1);
+                self.page_commits = committed;
+                self.page_address = self.serve_page(address, data, commits);
             }
 
             if self.config.is_embedded {
@@ -342,12 +348,11 @@ impl Shell {
         Ok(())
     }
 
-    /// Starts the live page's server. Returns the channel on which to notify it of each commit.
+    /// Starts the live page's server, which learns of each commit through `commits`. Returns its address.
     #[cfg(feature = "page")]
-    fn serve_page(&self, address: std::net::SocketAddr, data: &Path) -> Sender<()> {
+    fn serve_page(&self, address: SocketAddr, data: &Path, commits: Receiver<()>) -> Option<SocketAddr> {
         use crate::operator::page::{self, PageServerOptions};
 
-        let (committed, commits) = smol::channel::bounded(1);
         let application = &self.config.application;
         let data = data.to_owned();
         let start = PageServerOptions {
@@ -358,21 +363,17 @@ impl Shell {
             inbox: &self.inboxes.main,
             commits,
         };
-        page::listen(start, &self.executor).unwrap_or_else(|why| {
-            log::warn!(
-                "cannot serve the live \
-            page: {why}"
-            )
-        });
-        committed
+        page::listen(start, &self.executor)
+            .inspect_err(|why| log::warn!("cannot serve the live page: {why}"))
+            .ok()
     }
 
     /// Logs that this build has no live page. The level is `info` and not a warning, because every start
     /// requests the page unless it has `--page off`.
     #[cfg(not(feature = "page"))]
-    fn serve_page(&self, _: std::net::SocketAddr, _: &Path) -> Sender<()> {
+    fn serve_page(&self, _: SocketAddr, _: &Path, _: Receiver<()>) -> Option<SocketAddr> {
         log::info!("cannot serve the live page: {}", fogfun_core::admin::wording::lacks_feature("page"));
-        self.page_commits.clone()
+        None
     }
 
     fn run_until_stopped(&mut self, executor: &LocalExecutor<'static>) {

@@ -7,6 +7,7 @@ pub mod declarations;
 pub mod metrics;
 #[cfg(feature = "page")]
 pub mod page;
+pub mod page_key;
 pub(super) mod ready;
 pub(super) mod reports;
 
@@ -14,5 +15,3 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The page's default address.
 pub const PAGE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8094);
-/// What the log says before the page's address.
-pub const PAGE_WORDS: &str = "the page is at ";

@@ -1,6 +1,8 @@
 // The client of the node's HTTP API (docs/reference/page-api.md). All URLs are relative, so that the page
 // works behind a proxy with a path prefix.
 
+import { currentKey, storeKey, switchKey } from "./key.js";
+
 /** The default timeout of a request. */
 const ANSWER_MS_MAX = 10_000;
 
@@ -56,13 +58,28 @@ async function ask(url, options, signal, msMax = ANSWER_MS_MAX) {
     const timer = setTimeout(stop, msMax);
     signal?.addEventListener("abort", stop);
     try {
-        const response = await fetch(url, { ...options, signal: own.signal });
-        if (!response.ok) throw new Refused(response.status, await response.json().catch(() => ({})));
-        return await response.json();
+        return await send(url, { ...options, signal: own.signal });
     } finally {
         clearTimeout(timer);
         signal?.removeEventListener("abort", stop);
     }
+}
+
+/** Sends a request with the current key, and again if the node asks for another key that this browser has. */
+async function send(url, options) {
+    const key = currentKey();
+    const headers = key ? { ...options.headers, "fogfun-key": key } : options.headers;
+    const response = await fetch(url, { ...options, headers });
+    if (response.ok) {
+        const answer = await response.json();
+        // Only `me` names the key. Behind a proxy that adds the key itself, the page has none.
+        if (key && answer.key_id) storeKey(answer.key_id, key);
+        return answer;
+    }
+
+    const refusal = await response.json().catch(() => ({}));
+    if (refusal.key_id && switchKey(refusal.key_id, key)) return send(url, options);
+    throw new Refused(response.status, refusal);
 }
 
 /**

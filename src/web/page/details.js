@@ -4,14 +4,12 @@
 import { get } from "./api.js";
 import { h, searchField } from "./dom.js";
 import { inFull } from "./values.js";
-import { number, say } from "./words.js";
+import { number } from "./words.js";
 
 const ROWS = 100;
 
-export const retained = list("Retained values", "retained", "topic or value", (answer) => [
-    !answer.has_values && h("p.said", say("The listener has users or an access list, so values need a login to this page: `fogfun passwd NAME` adds a user.")),
-    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", value && h("pre", inFull(value)))))),
-]);
+export const retained = list("Retained values", "retained", "topic or value", (answer) =>
+    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", h("pre", inFull(value)))))));
 
 export const clients = list("Clients", "clients", "client or subscription", (answer) =>
     h("table.listed", answer.clients.map((client) => h("tr",

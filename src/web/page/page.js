@@ -6,6 +6,7 @@ import { asSentence, exactly, number, setClock, setTypes, weekdayAndTime, withDa
 import boards from "./boards.js";
 import * as lastChange from "./changes.js";
 import ids from "./ids.js";
+import { howToGetTheLink, takeKeyFromLink } from "./key.js";
 import letters from "./letters.js";
 import { clients, programs, retained } from "./details.js";
 import now from "./now.js";
@@ -28,6 +29,8 @@ const page = {
     now: null,
     /** Advice for the user while the node does not answer; otherwise null. */
     lost: null,
+    /** Whether the node asks for a key that this browser lacks. */
+    needsKey: false,
     /** The route in the URL's fragment: a view, and optionally a function type, an id and parameters. */
     view: "now",
     type: null,
@@ -48,10 +51,12 @@ const askNow = keepAsking(async (signal) => {
         if (page.lost) page.ask();
         page.now = answer;
         page.lost = null;
+        page.needsKey = false;
         setClock(answer.time_ms);
         setTypes(answer);
     } catch (error) {
         if (signal.aborted) return;
+        page.needsKey = Boolean(error.answer?.key_id);
         const advice = error.status === 401
             ? "The board requires a user name and password: reload this page to enter them."
             : "Check its power and network, and that FogFun is running.";
@@ -83,6 +88,7 @@ function draw() {
     update(find("footer"), h("footer", h("span", "In a terminal: ", h("code", withData(view.command(page), page)))));
     document.title = `${view.name} · FogFun`;
     if (!page.now && !page.lost) return;
+    if (page.needsKey) return update(find("main"), h("main", howToGetTheLink()));
     if (page.now) update(find("#clock"), h("p", `${page.now.board} · ${weekdayAndTime(boardTime())}`));
     update(find("main"), h("main",
         // The Now view reports an outage in its headline instead.
@@ -93,6 +99,8 @@ function draw() {
 }
 
 function follow() {
+    // The link may belong to another node than the one that this page has shown so far.
+    if (takeKeyFromLink()) page.now = null;
     const before = page.view;
     const [route, parameters] = location.hash.slice(1).split("?");
     const [view, namespace, name, id] = route.split("/").map(decode);

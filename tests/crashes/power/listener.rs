@@ -32,7 +32,8 @@ fn every_cut_keeps_what_the_listener_has_acknowledged() {
 fn node_at(binary: &Path, port: u16) -> Node {
     let mut node = Node::new(binary, &at_listener(port), &[]);
     let board = node.write_file("board.toml", BOARD);
-    node.set_arguments(&["--board", board.to_str().unwrap()]);
+    // The page syncs the data directory for its key, which could hide a sync that the store lacks.
+    node.set_arguments(&["--board", board.to_str().unwrap(), "--page", "off"]);
     node
 }
 

@@ -152,6 +152,7 @@ impl Shell {
             connections_closed_for_not_reading: self.network.closed_for_not_reading,
             former_sessions: self.session_cleanup.status(),
             http: self.programs.client.status(),
+            page: self.page_address,
             programs: self.programs.status(),
             replicas: self.programs.replica_status(),
             journal: self.config.journal.status(),

@@ -15,7 +15,7 @@ use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::ErrorResponse;
 use fogfun_web::files::PageFile;
-use fogfun_web::retained::{RetainedAccess, RetainedQuery, RetainedSearch};
+use fogfun_web::retained::{RetainedQuery, RetainedSearch};
 use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedIdsQuery};
 use fogfun_web::{access, answers, columns};
@@ -27,10 +27,10 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use smol::stream::StreamExt;
 
+use super::auth::{Login, LoginError};
 use super::objects::entries;
 use super::watch::EventStream;
 use super::{PageState, unexpected};
-use crate::dev::is_under_dev;
 use crate::http::server::ResponseBody;
 
 /// The longest body in bytes: twice the largest value as JSON.
@@ -56,7 +56,12 @@ const SECURITY: [(&str, &str); 4] = [
 ];
 
 pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming>) -> Response<ResponseBody> {
-    serve(shared, &mut request).await.map_or_else(|refusal| refused(&refusal), secured)
+    let served = match shared.authenticator.authenticate(request.headers(), &shared.key).await {
+        Ok(login) => serve(shared, &login, &mut request).await,
+        Err(LoginError::NeedsKey { id }) => serve_without_key(shared, &id, &request),
+        Err(LoginError::Refused(refusal)) => Err(refusal),
+    };
+    served.map_or_else(|refusal| refused(&refusal), secured)
 }
 
 pub(super) fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {
@@ -75,11 +80,30 @@ fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
     response
 }
 
+/// Serves only the page's files, which are the same on every node. A browser needs their script to send the
+/// key.
+fn serve_without_key(
+    shared: &PageState,
+    key_id: &str,
+    request: &Request<Incoming>,
+) -> Result<Response<ResponseBody>, ErrorResponse> {
+    access::check(&shared.board, &shared.token, request.uri(), request.headers(), false)?;
+    if let Ok(Route::File(file)) = Route::read(request.method(), request.uri(), &[]) {
+        return file_answer(file, request.headers());
+    }
+
+    let text = "the page's key is required: open the link that `fogfun status` prints in a terminal, or send \
+                the content of `page-key` in the data directory as the header `fogfun-key`";
+    let mut response = json_answer(StatusCode::UNAUTHORIZED, &json!({ "error": text, "key_id": key_id }));
+    response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("fogfun-key"));
+    Ok(response)
+}
+
 async fn serve(
     shared: &Rc<PageState>,
+    login: &Login,
     request: &mut Request<Incoming>,
 ) -> Result<Response<ResponseBody>, ErrorResponse> {
-    let user = shared.authenticator.authenticate(request.headers()).await?;
     // The access check comes first: a refused client's body is not read, and its request is not validated.
     let is_change = !request.method().is_safe();
     access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
@@ -90,21 +114,13 @@ async fn serve(
         Route::File(file) => return file_answer(file, headers),
         Route::Watch(state) => return watch(shared, state),
         Route::Now => shared.now().await?,
-        Route::Me => json!({ "user": user, "may_change": true, "token": shared.token }),
+        Route::Me => me(login, &shared.token),
         Route::Boards => answers::boards(&shared.status().await?, &shared.board),
         Route::Sites => sites::to_json(&sites::summarise(&shared.status().await?).unwrap_or_default()),
         Route::Id { function_type, id } => shared.id(function_type, id).await?,
         Route::Topics => shared.topics.clone(),
-        Route::Programs if user.is_none() && !is_under_dev() => {
-            let text = "a program may print secrets, so its lines need a login to the page: `fogfun passwd NAME` \
-                        adds a user";
-            return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
-        }
         Route::Programs => answers::programs(&shared.status().await?),
-        Route::Retained(query) if user.is_none() && shared.is_listener_guarded => {
-            shared.retained(query, RetainedAccess::TopicsOnly).await?
-        }
-        Route::Retained(query) => shared.retained(query, RetainedAccess::TopicsAndValues).await?,
+        Route::Retained(query) => shared.retained(query).await?,
         Route::SortedIds(query) => shared.sorted_ids(&query).await?,
         Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
@@ -129,6 +145,14 @@ async fn serve(
         }
     };
     Ok(json_answer(StatusCode::OK, &value))
+}
+
+fn me(login: &Login, token: &str) -> Value {
+    let (user, key_id) = match login {
+        Login::User { name } => (Some(name), None),
+        Login::Key { id } => (None, Some(id)),
+    };
+    json!({ "user": user, "key_id": key_id, "may_change": true, "token": token })
 }
 
 impl PageState {
@@ -170,8 +194,8 @@ impl PageState {
     }
 
     /// Searches the retained values. The node reads one page at a time, so records are handled in between.
-    async fn retained(&self, query: RetainedQuery, access: RetainedAccess) -> Result<Value, ErrorResponse> {
-        let mut search = RetainedSearch::new(query, access, self.time().runtime_ms);
+    async fn retained(&self, query: RetainedQuery) -> Result<Value, ErrorResponse> {
+        let mut search = RetainedSearch::new(query, self.time().runtime_ms);
         let mut lacks = IncompleteReasons::default();
         let until = Instant::now() + SEARCH_TIME_MAX;
         loop {

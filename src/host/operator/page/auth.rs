@@ -1,4 +1,5 @@
-//! Authentication. Without users the page is open, on loopback only; with users it requires a login.
+//! Authentication. With users, the page requires a name and a password. Without users, it requires its key,
+//! and listens on loopback only.
 //!
 //! Checking a password takes a board a few tenths of a second, on a separate thread. So a successful login is
 //! cached as a hash until the users file changes.
@@ -18,8 +19,11 @@ use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
 use smol::lock::Semaphore;
 
+use crate::operator::page_key::PageKey;
 use crate::users::{random_password, read};
 
+/// The header with the page's key. It is not `authorization`, which a proxy may need for a login of its own.
+const KEY_HEADER: &str = "fogfun-key";
 /// Concurrent password checks; each occupies a core. Further ones queue, so guessing locks no user out.
 const CHECKS_MAX: usize = 2;
 /// Delay after a failed login.
@@ -32,6 +36,20 @@ pub(super) struct Authenticator {
     address: SocketAddr,
     cache: RefCell<UsersFileCache>,
     checks: Arc<Semaphore>,
+}
+
+/// How a client has logged in.
+pub(super) enum Login {
+    User { name: String },
+    Key { id: String },
+}
+
+pub(super) enum LoginError {
+    /// The page has no users, and the request lacks the key with this id.
+    NeedsKey {
+        id: String,
+    },
+    Refused(ErrorResponse),
 }
 
 /// The cached content of the users file.
@@ -68,8 +86,27 @@ impl Authenticator {
         self.address
     }
 
-    /// Checks the login. Returns the user's name, or `None` if no login is required.
-    pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<Option<String>, ErrorResponse> {
+    /// Checks the login. `key` is the page's key, or why the node could not store one.
+    pub(super) async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        key: &Result<PageKey, String>,
+    ) -> Result<Login, LoginError> {
+        if let Some(name) = self.check_user(headers).await.map_err(LoginError::Refused)? {
+            return Ok(Login::User { name });
+        }
+
+        let key = key.as_ref().map_err(|error| {
+            LoginError::Refused(ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, error.clone()))
+        })?;
+        match headers.get(KEY_HEADER) {
+            Some(given) if key.matches(given.as_bytes()) => Ok(Login::Key { id: key.id() }),
+            _ => Err(LoginError::NeedsKey { id: key.id() }),
+        }
+    }
+
+    /// Checks name and password, and returns the name. Returns `None` if the login is the page's key instead.
+    pub(super) async fn check_user(&self, headers: &HeaderMap) -> Result<Option<String>, ErrorResponse> {
         let users = self.users()?;
         if users.is_empty() && self.address.ip().is_loopback() {
             return Ok(None);
@@ -124,12 +161,6 @@ impl Authenticator {
                 Ok(users) => (users, None),
                 Err(error) => (PasswordFile::default(), Some(error.to_string())),
             };
-            if users.is_empty() && error.is_none() && self.address.ip().is_loopback() {
-                log::warn!(
-                    "{} has no user, so the page needs no login on this board; `fogfun passwd NAME` adds one",
-                    self.path.display()
-                );
-            }
             *cache = UsersFileCache { changed, users: Rc::new(users), error, accepted: Vec::new() };
         }
         match &cache.error {
@@ -172,10 +203,10 @@ mod tests {
             HeaderMap::from_iter([(AUTHORIZATION, format!("Basic {credentials}").parse().unwrap())])
         };
         for at in 0..CHECKS_MAX {
-            let gone = block_on(poll_once(authenticator.authenticate(&with(&at.to_string()))));
+            let gone = block_on(poll_once(authenticator.check_user(&with(&at.to_string()))));
             assert!(gone.is_none(), "it is being checked");
         }
-        assert_eq!(block_on(authenticator.authenticate(&with("secret"))).unwrap().as_deref(), Some("ada"));
+        assert_eq!(block_on(authenticator.check_user(&with("secret"))).unwrap().as_deref(), Some("ada"));
     }
 
     #[test]

@@ -5,7 +5,8 @@
 //!
 //! Invariants:
 //! - The node does not depend on the page: failing to bind the port only logs a warning.
-//! - Without users, the server answers only on loopback.
+//! - The API always needs a login. Without users that is the page's key, and the server answers only on
+//!   loopback.
 //! - Clients, bodies and watchers are bounded. A client that does not read is disconnected.
 //! - An idle node stays idle: a sample is taken only after a commit.
 
@@ -18,7 +19,7 @@ mod watch;
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,8 +39,10 @@ use serde_json::Value;
 use smol::channel::Receiver;
 use smol::{Async, LocalExecutor, Timer};
 
-use super::{PAGE_ADDRESS, PAGE_WORDS, admin};
+use super::page_key::PageKey;
+use super::{PAGE_ADDRESS, admin};
 use crate::connections::timeout::timeout;
+use crate::dev::is_under_dev;
 use crate::event::ShellEvent;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::sensors;
@@ -71,6 +74,8 @@ struct PageState {
     /// The CSRF token that requests need in order to change something. It is new at each start of the node.
     token: String,
     authenticator: auth::Authenticator,
+    /// The login while there are no users, or why the node could not store a key.
+    key: Result<PageKey, String>,
     places: Vec<FlowBox>,
     declared_flows: MessageCounts,
     id_counter: id_counts::IdCounter,
@@ -78,29 +83,31 @@ struct PageState {
     first_message: Option<String>,
     topics: Value,
     units: UnitsByTopic,
-    /// Whether the listener has users or an access list, so that its retained values need a login here too.
-    is_listener_guarded: bool,
     history: RefCell<MessageCountHistory>,
     /// Counts the clients that receive server-sent events: each holds a weak reference.
     watchers: Rc<()>,
     server: Rc<HttpServer>,
 }
 
-/// Serves until the executor is dropped.
+/// Serves until the executor is dropped. Returns the page's address.
 pub(crate) fn listen(
     start: PageServerOptions<'_>,
     executor: &Rc<LocalExecutor<'static>>,
-) -> Result<(), String> {
+) -> Result<SocketAddr, String> {
     let authenticator = auth::Authenticator::new(start.data.join(crate::users::USERS_FILE), start.address);
     let address = authenticator.address();
     let advice = "`--page ADDRESS:PORT` chooses another address";
     let listener = bind(address).map_err(|error| format!("{address}: {error}; {advice}"))?;
     let token = auth::token()?;
+    // Users can log in even if the disk refuses the key.
+    let key = PageKey::read_or_create(&start.data)
+        .map_err(|error| format!("cannot store the page's key: {error}; fix that, and restart the node"))
+        .inspect_err(|error| log::warn!("{error}"));
 
     let here = listener.get_ref().local_addr().unwrap_or(address);
-    log::info!("{PAGE_WORDS}http://{here}/");
-    if here.ip() == PAGE_ADDRESS.ip() {
-        log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
+    // `fogfun dev` prints the whole link instead.
+    if !is_under_dev() {
+        log_address(here);
     }
 
     let application = start.application;
@@ -113,6 +120,7 @@ pub(crate) fn listen(
         board: sensors::host_name(),
         token,
         authenticator,
+        key,
         places: places(application),
         declared_flows: declared_flows(application),
         id_counter: id_counts::IdCounter::default(),
@@ -120,20 +128,47 @@ pub(crate) fn listen(
         first_message: first_message(application),
         topics: topics(application),
         units: UnitsByTopic::new(application),
-        is_listener_guarded: application
-            .listener
-            .as_ref()
-            .is_some_and(|listener| listener.users_file.is_some() || listener.access_file.is_some()),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),
     });
 
     executor.spawn(sample(Rc::clone(&shared), start.commits)).detach();
-    server
-        .serve("page", listener, executor, async move |request| answer::answer(&shared, request).await)
-        .detach();
-    Ok(())
+    for listener in [Some(listener), bind_ipv6_twin(here)].into_iter().flatten() {
+        let shared = Rc::clone(&shared);
+        let handler = async move |request| answer::answer(&shared, request).await;
+        server.serve("page", listener, executor, handler).detach();
+    }
+    Ok(here)
+}
+
+fn log_address(here: SocketAddr) {
+    log::info!("the page is at http://{here}/");
+    if here.ip().is_loopback() {
+        log::info!("in a terminal, `fogfun status` prints the link that opens the page");
+    }
+    if here.ip() == PAGE_ADDRESS.ip() {
+        log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
+    }
+}
+
+/// Binds the same port on `::1` if the page is on 127.0.0.1. Browsers and SSH try `::1` first for
+/// `localhost`, so another account that listened there would receive the login.
+fn bind_ipv6_twin(here: SocketAddr) -> Option<Async<TcpListener>> {
+    if here.ip() != PAGE_ADDRESS.ip() {
+        return None;
+    }
+
+    let twin = SocketAddr::from((Ipv6Addr::LOCALHOST, here.port()));
+    match Async::<TcpListener>::bind(twin) {
+        Ok(listener) => Some(listener),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            log::warn!("another program listens at {twin}: open the page at {here}, and not at `localhost`");
+            None
+        }
+        // The board has no IPv6.
+        Err(_) => None,
+    }
 }
 
 /// Binds the first free port from `wanted` on.

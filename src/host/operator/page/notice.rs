@@ -1,7 +1,8 @@
 //! A standby board's response at the web page's address: 503, with the name of the active board.
 //!
 //! A standby does not proxy the active board's page, because each board has its own users, and by default
-//! serves the page only on loopback. The notice needs the same login as the page.
+//! serves the page only on loopback. The notice needs a user's login if the board has users. It needs no key:
+//! a browser has only that of the active board, and every account here can see this board's peers anyway.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -38,7 +39,7 @@ pub(crate) async fn serve(
         let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, inbox);
         let inbox = Arc::clone(inbox);
         let handler = async move |request: Request<Incoming>| {
-            let refusal = match authenticator.authenticate(request.headers()).await {
+            let refusal = match authenticator.check_user(request.headers()).await {
                 Ok(_) => refer(&inbox, authenticator.address().port()).await,
                 Err(refusal) => refusal,
             };
