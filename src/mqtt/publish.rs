@@ -7,6 +7,7 @@ use fogfun_core::value::payload::Payload;
 use smol_str::SmolStr;
 
 use super::config::Qos;
+use super::topic::is_url;
 
 /// A record to publish.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +31,13 @@ pub(crate) const CORRELATION_DATA: &str = "correlation-data";
 const EGRESS: &str = "fogfun-egress";
 
 impl OutboxRecord {
+    /// Hides the topic if it is a URL, as 0.1.5 has stored some. A retry refuses what remains of it.
+    pub(crate) fn hide_url(&mut self) {
+        if is_url(&self.topic) {
+            self.topic = SmolStr::new_static("http://(hidden)");
+        }
+    }
+
     /// A record that is not retained, and has neither a message id nor properties.
     pub fn new(topic: &str, payload: &[u8], qos: Qos) -> Self {
         Self {

@@ -235,7 +235,7 @@ impl TopicTemplate {
             });
         }
         let topic = topic.finish();
-        check_topic_name(&topic)?;
+        check_result_topic(&topic)?;
         Ok(topic)
     }
 }
@@ -267,6 +267,22 @@ impl<'t> Iterator for TopicLevels<'t> {
         self.0 = rest.get(at + 1..);
         rest.get(..at)
     }
+}
+
+/// Checks that an egress may publish to this topic.
+pub(crate) fn check_result_topic(topic: &str) -> Result<(), TopicError> {
+    if is_url(topic) {
+        return Err(TopicError::Url);
+    }
+    check_topic_name(topic)
+}
+
+/// Whether a topic is the URL of a web service. Such a URL is often a secret, and every subscriber of `#`
+/// would learn it, so no egress publishes to it and no message quotes it.
+pub fn is_url(topic: &str) -> bool {
+    let begins_with =
+        |scheme: &str| topic.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
+    begins_with("http://") || begins_with("https://")
 }
 
 /// Checks that records can be published to this topic.
@@ -313,6 +329,8 @@ pub enum TopicError {
     Character { code: u32 },
     #[error("a topic to publish to must not contain a wildcard (`+`, `#`)")]
     WildcardInName,
+    #[error("a topic must not be the URL of a web service, because subscribers would learn that URL")]
+    Url,
     #[error("`#` or `{{name...}}` must be the last level")]
     RestNotLast,
     /// For example `a+` or `x#`.

@@ -217,6 +217,15 @@ impl Class {
             Vec::new()
         };
         levels.retain(|level| *level != "id");
+        // The object fills such a topic itself, and knows no variable of the environment.
+        let has_variable = matches!(destination.to, DestinationKind::Topic(topic) if topic.contains("${"));
+        if has_variable && !levels.is_empty() {
+            self.mistakes.push(format!(
+                "{place}: the topic of `{name}` has a variable and a placeholder besides `{{id}}`: make the \
+                 variable a placeholder too, and `fill` it"
+            ));
+        }
+
         let has_answers = C::HAS_ANSWERS;
         self.egresses.push(Egress {
             id,

@@ -5,9 +5,10 @@
 //! none of the values itself.
 
 use super::io::DriverMessage;
-use super::{AllConfigs, StoredEntries};
+use super::{AllConfigs, DeadLetterReason, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
+use crate::state::value::Envelope;
 
 /// The keys that one [kind](crate::state::key::ConnectorKind) of connector has stored under a name, and that
 /// no connector uses any more.
@@ -25,6 +26,8 @@ pub struct SessionCleanupPlan {
     /// The number of records in the removed session's outbox. While there are any, the session is not
     /// deleted.
     pub unsent: u64,
+    /// The records of that outbox as dead letters, if no module could send any of them. Otherwise empty.
+    pub dead_letters: Vec<(Envelope, DeadLetterReason)>,
     /// The new value of its `Session` key, which marks the session as removed. `None` if the key needs no
     /// change.
     pub marked: Option<Vec<u8>>,
@@ -49,8 +52,10 @@ impl SessionCleanupPlan {
 
     /// Merges in what another kind of connector left under the same name.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub fn and(mut self, other: Self) -> Self {
+        self.dead_letters.extend(other.dead_letters);
         Self {
+            dead_letters: self.dead_letters,
             unsent: self.unsent + other.unsent,
             marked: self.marked.or(other.marked),
             to_delete: self.to_delete.or(other.to_delete),

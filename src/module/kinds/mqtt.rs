@@ -5,13 +5,15 @@ use std::time::Duration;
 use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::suggest::nearest;
+use fogfun_document::origin::SourceLanguage;
 use fogfun_mqtt::config::{
     BrokerConfig, IDENTITY, LISTENER, Protocol, Qos, Role, SessionConfig, TopicTemplate,
 };
+use fogfun_mqtt::topic::{TopicError, is_url};
 
 use crate::board::BoardProfile;
 use crate::broker_url::BrokerUrl;
-use crate::error::ErrorCollector;
+use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
 use crate::keys;
 use crate::settings::ReferencedFile;
@@ -62,6 +64,18 @@ pub(super) fn qos(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -
 
 pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<TopicTemplate> {
     let text = fields::text(node, errors)?;
+    if is_url(text) {
+        // The error has no place, because its report would then quote the line with the URL.
+        let message = format!("in {}, {}", errors.line(node.place), TopicError::Url);
+        let help = match errors.language(node.place) {
+            SourceLanguage::Rust => "to post to it, write `Output::post(\"home/webhook\", URL)`",
+            SourceLanguage::Python | SourceLanguage::Yaml => {
+                "to post to it, make it the `url` of a `fogfun.http.v1/egress`"
+            }
+        };
+        return errors.reject(Span::NOWHERE, message, help.to_owned());
+    }
+
     let template = TopicTemplate::parse(text);
     template.map_err(|error| errors.add(node.place, format!("`{text}`: {error}"), None)).ok()
 }

@@ -663,7 +663,8 @@ fn unexpected(id: u16) -> String {
     format!("the broker acknowledged packet {id}, which is not in flight; no record is affected")
 }
 
-fn report_refused(record: OutboxRecord, reason: String, scope: RefusalScope, wire: &mut OutputBuffer) {
+fn report_refused(mut record: OutboxRecord, reason: String, scope: RefusalScope, wire: &mut OutputBuffer) {
+    record.hide_url();
     wire.error(AlarmKind::PublishRefused, format!("{}: {reason}", record.topic));
     wire.outputs.push_back(SessionOutput::Refused { record, reason, scope });
 }

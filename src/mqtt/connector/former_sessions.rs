@@ -9,15 +9,19 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::io::DriverMessage;
-use fogfun_core::connector::{AllConfigs, LeftoverKeys, SessionCleanupPlan};
+use fogfun_core::connector::{AllConfigs, DeadLetterReason, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::state::key::Key;
+use fogfun_core::state::value::Envelope;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
+use super::records::letter_of;
 use crate::client::former_session::SessionToDiscard;
 use crate::client::session::{AbandonedSession, RecoveredSession, SessionLocation};
 use crate::config::{BrokerConfig, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
+use crate::topic::{TopicError, is_url};
 
 /// Decides how to clean up after an ingress or egress that module.yaml no longer names: what to store, and at
 /// which brokers to discard its session.
@@ -26,7 +30,26 @@ pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
         return SessionCleanupPlan::from_outbox(leftover);
     }
     let LeftoverKeys { name, stored, identity, module } = leftover;
-    CurrentSessions::new(module, identity).retire(name, &RecoveredSession::from_entries(stored))
+    let recovered = RecoveredSession::from_entries(stored);
+    let plan = CurrentSessions::new(module, identity).retire(name, &recovered);
+    SessionCleanupPlan { dead_letters: letters_for_urls(recovered), ..plan }
+}
+
+/// Returns the unsent results as dead letters if each has a URL as its topic, because no module can send them.
+/// Beside other results they stay, and the session refuses them when the module declares it again.
+fn letters_for_urls(recovered: RecoveredSession) -> Vec<(Envelope, DeadLetterReason)> {
+    let (records, _) = recovered.into_outbox();
+    if !records.iter().all(|record| is_url(&record.topic)) {
+        return Vec::new();
+    }
+
+    let mut letters = Vec::new();
+    for mut record in records {
+        record.hide_url();
+        let reason = DeadLetterReason::new(DeadLetterKind::Refused, TopicError::Url.to_string());
+        letters.push((letter_of(&record), reason));
+    }
+    letters
 }
 
 /// The sessions that the module names. A former session may share a broker or a client id with them.

@@ -250,12 +250,7 @@ pub(super) fn dead_letter_refused(
     scope: RefusalScope,
     worker: &mut dyn WorkerApi,
 ) {
-    let mut headers = Headers::new();
-    headers.push("topic", record.topic.as_bytes());
-    let mut again =
-        MqttRecord::new(record.topic.clone(), &*record.payload).qos(record.qos).retain(record.retain);
-    again.properties = record.published_properties().to_vec();
-    let envelope = Envelope { caller: None, value: again.into(), headers: Some(Arc::new(headers)) };
+    let envelope = letter_of(&record);
     let cause = DeadLetterReason::new(DeadLetterKind::Refused, reason);
     if scope == RefusalScope::Topic && record.qos != Qos::AtMostOnce {
         let topic = RefusedTopic { name: &record.topic, message_id: record.message_id };
@@ -263,6 +258,16 @@ pub(super) fn dead_letter_refused(
     } else {
         worker.dead_letter(envelope, cause);
     }
+}
+
+/// Wraps a result as a dead letter, whose retry publishes it again.
+pub(super) fn letter_of(record: &OutboxRecord) -> Envelope {
+    let mut headers = Headers::new();
+    headers.push("topic", record.topic.as_bytes());
+    let mut again =
+        MqttRecord::new(record.topic.clone(), &*record.payload).qos(record.qos).retain(record.retain);
+    again.properties = record.published_properties().to_vec();
+    Envelope { caller: None, value: again.into(), headers: Some(Arc::new(headers)) }
 }
 
 /// Makes a dead letter of a result in an ingress's outbox, whose egress no longer shares the session. A retry

@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 use crate::config::{EgressConfig, PayloadFormat};
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC};
 use crate::record::{MqttRecord, MqttRecordError};
-use crate::topic::{TopicError, check_topic_name, refused_character};
+use crate::topic::{TopicError, check_result_topic, refused_character};
 
 /// Encodes a value that a function sent to an egress. On an error the value becomes a dead letter.
 ///
@@ -157,7 +157,7 @@ pub(crate) fn outbox(config: &EgressConfig, topic: SmolStr, payload: Payload) ->
 }
 
 fn named(topic: &str) -> Result<SmolStr, EncodeError> {
-    check_topic_name(topic)?;
+    check_result_topic(topic)?;
     Ok(topic.into())
 }
 

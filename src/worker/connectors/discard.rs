@@ -6,7 +6,6 @@ use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::{Connector, ConnectorRole};
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::Key;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
@@ -112,10 +111,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let before = orphan.unsent();
         let dropped = self.drop_backlog(now, address, &mut orphan.backlog);
         if orphan.backlog.is_empty() && !orphan.outbox.is_empty() {
-            for (incarnation, number) in orphan.outbox.drain(..) {
-                self.epochs.delete(&Key::Outbox { id, incarnation, number });
-            }
-            orphan.retired.unsent = 0;
+            self.delete_outbox(&mut orphan);
         }
         let count = before - orphan.unsent();
         self.end_session(now, orphan);

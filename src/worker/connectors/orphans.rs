@@ -8,6 +8,7 @@ use fogfun_core::admin::wording::{self, lacks_feature};
 use fogfun_core::connector::SessionCleanupPlan;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
+use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::backlog::StoredBacklog;
@@ -15,7 +16,7 @@ use super::{Connectors, StoredConnectors};
 use crate::damage::unless_damaged;
 use crate::io::{ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest};
 use crate::storage::Storage;
-use crate::{InvocationMonitor, Worker, WorkerConfig};
+use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker, WorkerConfig};
 
 #[derive(Default)]
 pub(super) struct OrphanedConnector {
@@ -46,7 +47,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(refusal) = self.connectors.refusal() {
             return Err(BaseError::Conflict(refusal));
         }
-        for orphan in unnamed {
+        for mut orphan in unnamed {
             if let Some(feature) = orphan.retired.missing_feature {
                 let text = format!(
                     "the stored data of the ingress or egress `{}` is kept, but not used: {}",
@@ -56,6 +57,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.outputs.event(AlarmKind::FeatureMissing, text);
             }
             if self.storage.check_sound(KeyGroup::from_id(&orphan.name)) {
+                self.give_up_outbox(now, &mut orphan);
                 self.end_session(now, orphan);
             }
         }
@@ -63,6 +65,27 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.report_queued(now, name, &prefix);
         }
         Ok(())
+    }
+
+    /// Replaces the outbox of a removed connector by the dead letters of its plan, if they cover all of it.
+    fn give_up_outbox(&mut self, now: Instant, orphan: &mut OrphanedConnector) {
+        let letters = std::mem::take(&mut orphan.retired.dead_letters);
+        if letters.is_empty() || letters.len() as u64 != orphan.retired.unsent {
+            return;
+        }
+        let Ok(address) = Address::new(CONNECTOR_TYPE, &orphan.name) else { return };
+
+        for (letter, reason) in letters {
+            self.dead_letter(now, &address, letter, reason, 1);
+        }
+        self.delete_outbox(orphan);
+    }
+
+    pub(super) fn delete_outbox(&mut self, orphan: &mut OrphanedConnector) {
+        for (incarnation, number) in orphan.outbox.drain(..) {
+            self.epochs.delete(&Key::Outbox { id: &orphan.name, incarnation, number });
+        }
+        orphan.retired.unsent = 0;
     }
 
     /// Reports the records that a removed connector has left under the keys with this prefix.

@@ -10,6 +10,7 @@ use super::BrokerLimits;
 use crate::codec::{PublishRef, publish_bytes};
 use crate::config::{Protocol, Qos};
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC};
+use crate::topic::{TopicError, is_url};
 
 #[inline]
 pub(super) fn packet_of<'a>(
@@ -39,13 +40,16 @@ pub(super) fn packet_of<'a>(
 }
 
 /// Returns the reason why the record cannot be sent to this broker, if any. An outbox entry written by an
-/// older version may exceed MQTT's string length.
+/// older version may exceed MQTT's string length, or have a URL as its topic.
 pub(super) fn unfit(
     record: &OutboxRecord,
     packet: &PublishRef<'_>,
     peer: &BrokerLimits,
     protocol: Protocol,
 ) -> Option<String> {
+    if is_url(&record.topic) {
+        return Some(TopicError::Url.to_string());
+    }
     let longest = record.text_bytes_max();
     if longest > TOPIC_BYTES_MAX {
         return Some(format!("its topic or a property has {longest} bytes; MQTT allows {TOPIC_BYTES_MAX}"));

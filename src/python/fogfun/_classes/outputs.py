@@ -25,7 +25,7 @@ from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exce
 from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
-from .topics import placeholders
+from .topics import expand, fill, leading_variable, placeholders
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -50,6 +50,7 @@ EGRESS = "fogfun egress"
 _NAME_CHARACTERS_MAX = 60
 # The shortest `giveUpAfter` that the node accepts.
 _AGE_MS_MIN = 1000
+_KEYS_OF_URL = ("answers", "method", "headers", "delivered", "refused", "timeout", "requestsMax")
 
 
 class Output(Generic[T, A]):
@@ -181,7 +182,10 @@ class Egress:
         self._name = name
         self._entities = entities
         self._keys = keys
-        self._is_http = "://" in to or (answer is not None and to.startswith("${"))
+        self._expanded = expand(to)
+        # The variable that would decide may be missing in a test. Only a URL can have these keys.
+        has_keys_of_url = any(keys[key] is not None for key in _KEYS_OF_URL)
+        self._is_http = "://" in self._expanded or (self._expanded.startswith("${") and has_keys_of_url)
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         self._parameters = Parameters(to, keys["headers"]) if self._is_http or not to else None
         if answer is not None and self._parameters and "timeout" in self._parameters.names:
@@ -198,9 +202,11 @@ class Egress:
             raise self.place.error("only a web service has an `answer`. Receive a device's answer with `@on`")
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
-        # A URL may hold a secret, and its results must outlast a correction of it.
+        # A URL may hold a secret, and its results must outlast a correction of it. The name does not depend on
+        # the values of variables, since the node's processes and replicas must agree on it.
+        is_written_as_url = "://" in self.to or self._answer is not None
         topic = f"{self._keys['broker']}/{self.to}" if self._keys["broker"] else self.to
-        name = self._name or (attribute if self._is_http else _name_of_topic(topic))
+        name = self._name or (attribute if is_written_as_url else _name_of_topic(topic))
         self.id = name if "/" in name else f"{namespace}/{name}"
         self._attribute = attribute
         self._codec = codec or OutsideCodecs(self.place.globals).of(self._type or str)
@@ -323,7 +329,14 @@ class Egress:
             raise TypeError(
                 f"the arguments do not fit the topic: write `self.{self._attribute}(value{wanted})`"
             )
-        return self.to.format(id=id, **levels)
+        return fill(self._expanded, {"id": id, **levels})
+
+    def missing_variable(self) -> dict[str, str]:
+        """Returns a value for tests, if the topic or URL begins with a variable that is not set."""
+        name = leading_variable(self._expanded)
+        if name is None:
+            return {}
+        return {name: "http://localhost" if self._is_http else name}
 
     def document(self, bool_topics: set[str]) -> tuple[str, dict[str, Any]]:
         """Returns the kind and the spec of the egress."""

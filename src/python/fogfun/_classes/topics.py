@@ -1,8 +1,34 @@
-"""Matches a topic against a filter with captures, as the node does."""
+"""Fills the variables and placeholders of a topic, and matches it against a filter, as the node does."""
 
 from __future__ import annotations
 
+import os
 import re
+from typing import Mapping
+
+_VARIABLE = re.compile(r"(?<!\$)\$\{(\w+)(?::-([^}]*))?\}")
+
+
+def expand(text: str) -> str:
+    """Replaces `${NAME}` and `${NAME:-default}`. A variable that is not set stays, for the node to report."""
+
+    def value_of(variable: re.Match[str]) -> str:
+        name, default = variable.groups()
+        if default is None:
+            return os.environ.get(name, variable[0])
+        return os.environ.get(name) or default
+
+    return _VARIABLE.sub(value_of, text)
+
+
+def leading_variable(text: str) -> str | None:
+    variable = _VARIABLE.match(text)
+    return variable[1] if variable else None
+
+
+def fill(topic: str, values: Mapping[str, object]) -> str:
+    """Fills the placeholders of an expanded topic. In a test, a missing variable stands for its own name."""
+    return _VARIABLE.sub(r"\1", topic).format_map(values)
 
 
 def placeholders(text: str) -> list[str]:

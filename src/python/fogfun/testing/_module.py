@@ -14,7 +14,7 @@ from typing import Any
 
 from statefun import StatefulFunctions
 
-from .._application.app import App, settings_of
+from .._application.app import App, classes_of, settings_of
 from .._application.wiring import wiring
 from .._classes.topics import match_topic
 from .._serving.batch import bound_functions
@@ -29,7 +29,8 @@ _SHOWN_CHARACTERS_MAX = 300
 class Module:
     def __init__(self, path: str | os.PathLike[str], app: App | None = None) -> None:
         documents = wiring(app, _main_file(app).name) if app else ""
-        self._version = (os.getpid(), os.path.abspath(path), os.stat(path).st_mtime_ns, documents)
+        variables = _missing_variables(app) if app else ()
+        self._version = (os.getpid(), os.path.abspath(path), os.stat(path).st_mtime_ns, documents, variables)
         self._pipe = shared_pipe(*self._version)
         described = self._pipe.description
         self._endpoints = {endpoint["functions"]: endpoint for endpoint in described["endpoints"]}
@@ -145,6 +146,12 @@ def in_zone_of(schedule: Any, time: datetime) -> datetime:
     except (KeyError, RuntimeError):
         warnings.warn(f"this Python has no time zone {name}; the tick uses the system's", stacklevel=3)
         return in_zone(time, None)
+
+
+def _missing_variables(app: App) -> tuple[tuple[str, str], ...]:
+    """A test needs no secret URL, so the harness supplies a value for such a variable."""
+    outputs = (output for members in classes_of(app).values() for output in members.outputs)
+    return tuple(pair for output in outputs for pair in output.missing_variable().items())
 
 
 def _main_file(app: App) -> Path:

@@ -15,9 +15,16 @@ from .._serving.command import find_command
 
 
 @lru_cache(maxsize=16)
-def shared_pipe(_process_id: int, path: str, _modified: int, wiring: str, *options: str) -> Pipe:
+def shared_pipe(
+    _process_id: int,
+    path: str,
+    _modified: int,
+    wiring: str,
+    variables: tuple[tuple[str, str], ...],
+    *options: str,
+) -> Pipe:
     """Harnesses share a process until the file changes. A forked test gets its own."""
-    environment = {**os.environ, "FOGFUN_HARNESS": "1"}
+    environment = {**os.environ, **dict(variables), "FOGFUN_HARNESS": "1"}
     if wiring:
         environment["FOGFUN_WIRING"] = wiring
     return Pipe([find_command(), "check", "--describe", *options, path], environment)

@@ -1,6 +1,7 @@
 //! An egress changes its session while the former one still has its results.
 
 use fogfun_advice::health::judge;
+use fogfun_store::BaseWriter;
 
 use super::*;
 
@@ -138,4 +139,52 @@ fn o12_a_crossing_field_keeps_its_order_while_older_and_newer_leaders_alternate(
     plant.reconnect();
     assert_eq!(plant.heard_on("home/a/state"), numbers(0..250));
     assert_eq!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
+}
+
+/// Leaves three results in the outbox, with the topic under which 0.1.5 has stored those for a URL.
+fn with_results_for_a_url(yaml: &str) -> Linked {
+    const STAND_IN: &str = "http:-/hook/hush";
+    let mut plant = start(&yaml.replace("out/valve", &format!("'{STAND_IN}'")));
+    plant.ignores_qos_2 = true;
+    send(&mut plant, 0..3, |_| "valve");
+    plant.live();
+    plant.cut();
+    plant.ignores_qos_2 = false;
+    plant.bench.fold();
+
+    let mut values = plant.bench.base.values();
+    for value in values.values_mut() {
+        if let Some(at) = value.windows(STAND_IN.len()).position(|bytes| bytes == STAND_IN.as_bytes()) {
+            value[at + "http:".len()] = b'/';
+        }
+    }
+    let mut changes = values.iter().map(|(key, value)| (key.as_slice(), Some(value.as_slice())));
+    plant.bench.base.apply(&mut changes, None).unwrap();
+    plant
+}
+
+#[test]
+fn results_that_wait_for_a_url_as_their_topic_become_dead_letters_that_do_not_quote_it() {
+    let without_valve = |of_broker| yaml(of_broker).replace("test/valve", "test/other");
+    let without_outputs = yaml(DEFAULT).split("---\nkind: fogfun.mqtt.v1/egress").next().unwrap().to_owned();
+    for (before, after) in [
+        (DEFAULT, yaml(DEFAULT)),
+        (DEFAULT, without_valve(DEFAULT)),
+        (DEFAULT, without_outputs),
+        (SEPARATE, yaml(SEPARATE)),
+        (SEPARATE, without_valve(SEPARATE)),
+        (ONE, without_valve(ONE)),
+    ] {
+        let mut plant = with_results_for_a_url(&yaml(before));
+        for _ in 0..2 {
+            change(&mut plant, &after);
+            plant.reconnect();
+            assert_eq!(plant.dead_letters(), ["refused"; 3], "{after}");
+        }
+
+        plant.bench.fold();
+        let stored = plant.bench.base.values().into_values().flatten().collect::<Vec<_>>();
+        let said = format!("{:?} {:?} {}", plant.heard, plant.bench.events, stored.escape_ascii());
+        assert!(!said.contains("hush") && !said.contains("egress-removed"), "{after}\n{said}");
+    }
 }
