@@ -266,6 +266,9 @@ explain! {
         SiteRemoved =>
             "A site's user is no longer in `usersFile`, and its queued records will expire or have expired. \
              Restore the file, or add the user.";
+        AccessListMissing =>
+            "The hub has no `accessFile`, so it refuses the sites, whose records wait there. `fogfun check` \
+             shows the lines of that file.";
         SiteLeftOut =>
             "The hub created no queue for a user. Raise the setting given in the alarm, or change the user's \
              name.";

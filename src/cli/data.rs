@@ -14,6 +14,7 @@ use super::arguments::{
     ClusterCommand, Command, DlqCommand, FlinkCommand, MessagesCommand, SnapshotCommand, StateCommand,
 };
 use super::{Exit, Failure};
+use crate::loading::is_of_node;
 
 /// The data directory of the systemd service and of the Docker image.
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
@@ -67,13 +68,6 @@ pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<Str
             Ok(Some(format!("Using the service's data in {shown}")))
         }
     }
-}
-
-/// Returns whether a node has run in `directory`. A directory that cannot be examined counts as a node's.
-fn is_of_node(directory: &Path) -> bool {
-    let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
-    let has = |name: &&str| !directory.join(name).metadata().is_err_and(|error| is_absent(error.kind()));
-    ["log", "base"].iter().any(has)
 }
 
 /// Adds `--data` or `--on` to a suggested `fogfun` command, so that it works in the user's own shell.

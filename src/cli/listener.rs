@@ -25,12 +25,6 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     if listener.forbidden > 0 {
         rows.push(("", format!("{} forbidden by the access list", grouped(listener.forbidden))));
     }
-    if listener.sites.as_ref().is_some_and(|sites| sites.lacks_access_list) {
-        rows.push((
-            "",
-            "warning: each site may read and write the topics of all others: add an `accessFile`".to_owned(),
-        ));
-    }
 
     rows.extend(letters_dropped(status).map(|text| ("", text)));
     if let Some(id) = &listener.clean_with_qos_2 {

@@ -5,6 +5,7 @@ pub(crate) mod board;
 pub(crate) mod module_file;
 pub(crate) mod review;
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,6 +22,14 @@ pub(crate) fn link(
     data: Option<&Path>,
 ) -> Result<Application, String> {
     let mut specification = specification(name, text, board)?;
+    if let Err(errors) = specification.check_access_of_sites(&read_small) {
+        if !data.is_some_and(is_of_node) {
+            return Err(errors.to_string());
+        }
+        let consequence = "The hub serves its other clients, but refuses the sites until then.";
+        errors.to_string().lines().chain([consequence]).for_each(|line| log::warn!("{line}"));
+    }
+
     if let Some(metrics) = &mut specification.metrics {
         let config = Arc::make_mut(&mut metrics.config);
         if let Some(data) = data {
@@ -30,6 +39,13 @@ pub(crate) fn link(
         specification = specification.with_node_name(&node);
     }
     Application::link(module, specification).map_err(|errors| errors.to_string())
+}
+
+/// Returns whether a node has run in `directory`. A directory that cannot be examined counts as a node's.
+pub(crate) fn is_of_node(directory: &Path) -> bool {
+    let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
+    let has = |name: &&str| !directory.join(name).metadata().is_err_and(|error| is_absent(error.kind()));
+    ["log", "base"].iter().any(has)
 }
 
 /// Loads a module only to call its functions. It skips the brokers' password files, which may not be on this

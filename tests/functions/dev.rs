@@ -224,7 +224,9 @@ fn passwd_names_its_file_and_check_warns_of_an_exception_that_is_not_in_it() {
     assert!(said.contains("Wrote users."), "{said}");
     for (name, warns) in [("off*", false), ("ofice", true)] {
         let sites = format!("{{except: '{name}', sessions: [{{clientId: '%u'}}]}}");
-        let module = format!("kind: fogfun.mqtt.v1/listener\nspec: {{usersFile: users, sites: {sites}}}\n");
+        let keys = format!("usersFile: users, accessFile: access, sites: {sites}");
+        let module = format!("kind: fogfun.mqtt.v1/listener\nspec: {{{keys}}}\n");
+        fs::write(user.directory.join("access"), "pattern from/%u/#\n").unwrap();
         fs::write(user.directory.join("module.yaml"), module).unwrap();
         let said = user.run("fogfun check").unwrap();
         assert_eq!(said.contains("which is listed under `except`"), warns, "{said}");

@@ -22,8 +22,11 @@ fn counter(listener: &str, egress: &str) -> (Node, u16) {
 /// Returns a running hub with the site `north`, its port, and that site's password.
 fn hub() -> (Node, u16, String) {
     let sites = "sites: {sessions: [{clientId: '%u-counting-out', topics: ['to/%u']}]}";
-    let (mut hub, port) =
-        counter(&format!("usersFile: users, anonymous: true, {sites}"), "address: listener}");
+    let (mut hub, port) = counter(
+        &format!("usersFile: users, accessFile: access, anonymous: true, {sites}"),
+        "address: listener}",
+    );
+    hub.write_file("access", "pattern #\n");
     let users = hub.write_file("users", "");
     let password = hub.command(&["passwd", "--file", users.to_str().unwrap(), "--random", "north"]).stdout;
     start(&mut hub);
@@ -66,9 +69,29 @@ fn restore_and_accept(node: &mut Node, of_command: &str, of_status: &str) {
 }
 
 #[test]
+fn a_hub_without_an_access_list_starts_only_if_it_has_data_and_then_raises_an_alarm() {
+    let (mut hub, port, _) = hub();
+    hub.stop();
+    let module = hub.write_file("access", "").with_file_name("module.yaml");
+    fs::write(&module, fs::read_to_string(&module).unwrap().replace("accessFile: access,", "")).unwrap();
+
+    let new = module.with_file_name("new");
+    for command in ["check", "run"] {
+        let mut refused = std::process::Command::new(node::example("counting"));
+        let refused = refused.arg(command).arg(&module).arg("--data").arg(&new).output().unwrap();
+        let said = String::from_utf8(refused.stderr).unwrap();
+        assert!(!refused.status.success() && said.contains("pattern read to/%u"), "{said}");
+    }
+    assert!(!new.exists());
+
+    start(&mut hub);
+    wait_status(&hub, "The hub refuses all sites");
+    send(&hub, port, 1);
+}
+
+#[test]
 fn a_restored_hub_names_the_queue_that_it_has_lost_until_that_is_accepted() {
     let (mut hub, port, _) = hub();
-    wait_status(&hub, "add an `accessFile`");
     send(&hub, port, 2);
     wait_status(&hub, "2 records queued");
     let of_command = "`north-counting-out` loses 2 queued records";

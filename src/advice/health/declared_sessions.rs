@@ -23,6 +23,16 @@ pub(super) fn check_sites(status: &Status) -> Vec<Problem> {
     by_cause("The site", problems).into_iter().map(with_table).collect()
 }
 
+pub(super) fn check_access_list(listener: &ListenerStatus) -> Option<Problem> {
+    if !listener.sites.as_ref()?.lacks_access_list {
+        return None;
+    }
+    let text = "The hub refuses all sites, because without an access list each could act as any other";
+    let advice = "Their records wait at the sites. Add an `accessFile` with the lines that `fogfun check` and \
+        the log show, and restart the hub.";
+    Some(Problem::new(AlarmKind::AccessListMissing, text.to_owned(), advice))
+}
+
 pub(super) fn check_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Problem> {
     let describe = |lost: &LostResult| {
         let age_ms = now_ms.saturating_sub(lost.at_ms);

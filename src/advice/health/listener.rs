@@ -26,6 +26,7 @@ pub(super) fn check_listener(status: &Status) -> Vec<Problem> {
             problems.push(Problem::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
+    problems.extend(declared_sessions::check_access_list(listener));
     problems.extend(declared_sessions::check_lost_results(listener, status.node.runtime_ms));
     problems.extend(declared_sessions::check_listed(listener, status.node.runtime_ms));
     problems.extend(declared_sessions::check_undeclared(listener));

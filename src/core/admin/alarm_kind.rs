@@ -52,6 +52,7 @@ catalogue! {
         ListenerSessionsFull = "listener-sessions-full",
         ClientQueueFilling = "client-queue-filling",
         SessionUndeclared = "session-undeclared",
+        AccessListMissing = "access-list-missing",
         SiteLeftOut = "site-left-out",
         SiteRemoved = "site-removed",
         SiteAway = "site-away",

@@ -44,7 +44,7 @@ pub struct SitesStatus {
     /// The topic of a buffered result that is lost unless a subscriber reconnects within a minute of the
     /// node's start.
     pub awaited_topic: Option<String>,
-    /// Whether the listener has no `accessFile`, so that one site can impersonate another.
+    /// Whether the listener has no `accessFile`, and therefore refuses the sites.
     pub lacks_access_list: bool,
 }
 

@@ -1,6 +1,8 @@
 //! The listener's key `sites`, which makes a node a hub, and a broker's key `report`, by which a site reports
 //! to one.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +13,9 @@ use fogfun_mqtt::listener::{ListenerConfig, SiteUsersDeclaration};
 use super::mqtt_one_session::is_at;
 use super::mqtt_sessions::{self, SessionListOwner};
 use super::{Specification, mqtt, mqtt_broker};
-use crate::error::{ErrorCollector, LoadError};
+use crate::error::{ErrorCollector, LoadError, LoadErrors};
 use crate::fields::{self, MappingReader};
+use crate::users::PasswordFile;
 use crate::yaml::{Value, Yaml};
 
 /// Reads the listener's `sites`. `listener` has the settings that were already read from the same document.
@@ -36,10 +39,6 @@ pub(super) fn read(
             logins",
             help,
         );
-    }
-    if listener.access_file.is_none() {
-        let help = "add `accessFile: access`, with lines such as `pattern write from/%u/#` and `pattern read to/%u/#`";
-        errors.warn(node.begin(), "each site may read and write the topics of all others", help.to_owned());
     }
     if listener.packet_bytes_max < SiteReport::PACKET_BYTES_MAX {
         let message = format!(
@@ -80,7 +79,56 @@ fn may_match(filter: &str, template: &str) -> bool {
     wanted == written || wanted.contains(['+', '#', '%']) || written.contains('{')
 }
 
+/// Returns an access list that confines each site to its own topics, and leaves all topics to other clients.
+fn access_list(listener: &ListenerConfig, sites: &SiteUsersDeclaration, users: &[String]) -> Vec<String> {
+    let everything = ["topic #", "topic read $fogfun/#"].map(str::to_owned);
+    let mut lines = Vec::new();
+    if listener.is_login_optional {
+        lines.extend(everything.clone());
+    }
+    for user in users.iter().filter(|user| !sites.includes(user)) {
+        lines.push(format!("user {user}"));
+        lines.extend(everything.clone());
+    }
+
+    lines.push("pattern write from/%u/#".to_owned());
+    lines.extend(sites.topics().map(|topic| format!("pattern read {topic}")));
+    lines
+}
+
 impl Specification {
+    /// Fails for a hub without an access list, at which each site could act as any other. Such a module still
+    /// loads, so that a hub with data can serve its other clients.
+    pub fn check_access_of_sites(
+        &self,
+        read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+    ) -> Result<(), LoadErrors> {
+        let Some(listener) = self.listener.as_ref().filter(|it| it.access_file.is_none()) else {
+            return Ok(());
+        };
+        let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else {
+            return Ok(());
+        };
+
+        let bytes = listener.users_file.as_deref().and_then(|path| read(path).ok());
+        let users = bytes.and_then(|bytes| PasswordFile::read(&bytes).ok());
+        let users = match users {
+            Some(users) => users.names().into_iter().collect(),
+            None => sites.except.clone(),
+        };
+
+        let help = format!(
+            "add `accessFile: access`, and write these lines to that file. If a site publishes to other topics \
+             than `from/SITE/#`, change the line with `write`. Only the sites lose rights:\n\n{}",
+            access_list(listener, sites, &users).join("\n")
+        );
+        let mut errors = ErrorCollector::new(Arc::clone(&self.source));
+        let message =
+            "a hub needs an access list, or each site could read and write the topics of all others";
+        errors.add(node.begin(), message, help);
+        errors.finish(())
+    }
+
     /// Returns the warning that no result can reach a site. `topics` has the topic templates that only the
     /// program knows, as (egress id, template).
     pub fn warning_of_unreached_sites(&self, topics: &[(String, String)]) -> Option<LoadError> {

@@ -168,9 +168,22 @@ fn topics_of_sites_that_can_collect_no_result_are_a_warning() {
 }
 
 #[test]
-fn sites_without_an_access_list_are_a_warning() {
-    let module = parse(&hub("").replace("accessFile: access,", "")).unwrap();
-    assert!(module.warnings[0].to_string().contains("add `accessFile: access`"));
+fn the_refusal_of_sites_without_an_access_list_shows_one_that_keeps_the_rights_of_others() {
+    let hash = format!("$6$c2FsdA==${}==", "A".repeat(86));
+    let users = ["shop-north", "office", "home assistant"].map(|user| format!("{user}:{hash}\n")).concat();
+    let read = |_: &std::path::Path| Ok(users.clone().into_bytes());
+    let yaml = hub("users: 'shop-*'").replace("'%u-hub'", "'%u-hub', topics: ['down/%u/#']");
+    assert!(parse(&yaml).unwrap().check_access_of_sites(&read).is_ok());
+
+    let module = parse(&yaml.replace("accessFile: access,", "anonymous: true,")).unwrap();
+    let said = module.check_access_of_sites(&read).unwrap_err().to_string();
+    let lines: Vec<_> = said.split_once("lose rights:").unwrap().1.trim().lines().map(str::trim).collect();
+    let all = "topic #\ntopic read $fogfun/#";
+    let of_sites = "pattern write from/%u/#\npattern read down/%u/#";
+    assert_eq!(
+        lines.join("\n"),
+        format!("{all}\nuser home assistant\n{all}\nuser office\n{all}\n{of_sites}")
+    );
 }
 
 #[test]

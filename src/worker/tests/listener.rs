@@ -100,7 +100,7 @@ impl Rig {
         change: impl FnOnce(&mut ListenerConfig),
     ) -> Self {
         let mut rig = Self::unstarted(workers, limits, yaml, change);
-        rig.input(ListenerInput::OlderBoards(Vec::new()));
+        rig.open_listener();
         rig
     }
 
@@ -125,8 +125,18 @@ impl Rig {
         self.is_ready = false;
         self.bench.restart(workers);
         if self.bench.application.listener.is_some() {
-            self.input(ListenerInput::OlderBoards(Vec::new()));
+            self.open_listener();
         }
+    }
+
+    /// Passes the inputs that the listener awaits at a start. A hub gets an access list that allows all.
+    fn open_listener(&mut self) {
+        let listener = self.bench.application.listener.as_ref().unwrap();
+        if listener.sites.is_some() && listener.access_file.is_some() {
+            let list = fogfun_mqtt::listener::AccessList::read(b"pattern #").unwrap();
+            self.input(ListenerInput::Access(Arc::new(list)));
+        }
+        self.input(ListenerInput::OlderBoards(Vec::new()));
     }
 
     fn change_module(&mut self, yaml: &str) {

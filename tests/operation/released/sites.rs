@@ -156,7 +156,10 @@ fn assert_retained_records_are_whole(archive: &str) {
 #[test]
 fn a_released_report_is_shown_under_the_released_names() {
     let [port, metrics] = [free_port(), free_port()];
-    let mut hub = Node::new(Path::new(FOGFUN), &read_of_last_release("sites.yaml"), &["--page", "off"]);
+    // The upgrade step of a hub adds the access list.
+    let module = read_of_last_release("sites.yaml").replace("  sites:", "  accessFile: access\n  sites:");
+    let mut hub = Node::new(Path::new(FOGFUN), &module, &["--page", "off"]);
+    hub.write_file("access", "pattern write from/%u/#\npattern read to/%u/#\n");
     hub.add_arguments(&["--metrics", &format!("127.0.0.1:{metrics}")]);
     unpack_folder("8ab88cc/sites", "hub/users", &hub);
     unpack_folder("8ab88cc/sites", "shop/north.password", &hub);

@@ -330,9 +330,11 @@ impl Application {
 
     fn parse(&self, file: &str, text: &str, boards: &[BoardFacts]) -> Result<Specification, String> {
         let module = Specification::parse(file, text, &|name| self.variable(name, boards));
-        module.map_err(|errors| {
+        let module = module.map_err(|errors| {
             format!("{errors}\nThe boards get their variables from lines NAME=value in {VARIABLES_FILE}.")
-        })
+        })?;
+        module.check_access_of_sites(&read_small).map_err(|errors| errors.to_string())?;
+        Ok(module)
     }
 
     fn note_addresses(&mut self, module: &Specification) {

@@ -29,6 +29,14 @@ impl Hub {
         sessions: &SessionTable,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
+        if is_site_without_access_list(arrival, &context.state.config) {
+            let client_id = &arrival.connect.client_id;
+            let client = quoted_excerpt(client_id);
+            let text =
+                format!("the client {client} of a site is refused, because the hub has no `accessFile`");
+            context.event(AlarmKind::AccessListMissing, &text);
+            return Some(code::NOT_AUTHORIZED);
+        }
         if would_end_other_site(arrival, sessions, &context.state.config) {
             arrival.connect.client_id = SmolStr::default();
         }
@@ -101,6 +109,14 @@ impl Hub {
         }
         None
     }
+}
+
+/// Whether the user is a site that could read and write the topics of all others.
+fn is_site_without_access_list(arrival: &CompletedConnect, config: &ListenerConfig) -> bool {
+    let Some((login, sites)) = arrival.connect.login.as_ref().zip(config.sites.as_ref()) else {
+        return false;
+    };
+    config.access_file.is_none() && sites.includes(&login.user)
 }
 
 /// Whether this connection only wants to discard a session that belongs to another or a removed site, as a

@@ -16,7 +16,8 @@ const fn site<'a>(id: &'a str, user: &'a str) -> Hello<'a> {
 }
 
 fn hub_module(keys: &str) -> String {
-    let keys = format!("usersFile: users, anonymous: true, sessionExpiry: 100 s, {keys}");
+    let access = if keys.contains("sites:") { "accessFile: access," } else { "" };
+    let keys = format!("usersFile: users, {access} anonymous: true, sessionExpiry: 100 s, {keys}");
     format!("{MODULE}---\nkind: fogfun.mqtt.v1/listener\nspec: {{{keys}}}")
 }
 
@@ -387,4 +388,26 @@ fn a_retained_result_is_lost_to_a_site_that_has_subscribed_but_may_not_read_it()
     rig.subscriber(NORTH, "out/north", 2);
     rig.publish("in/north", "1", 0);
     assert_eq!(rig.lost_results(), "out/north");
+}
+
+#[test]
+fn a_hub_without_an_access_list_refuses_only_its_sites_and_keeps_their_queues() {
+    let mut rig = hub("north office");
+    rig.change_module(&hub_module(PATTERN).replace("accessFile: access,", ""));
+    rig.set_users("north office");
+
+    for hello in [NORTH, site("another-id", "north")] {
+        let client = rig.begin(hello.v5());
+        rig.live();
+        assert_eq!(rig.hears(client), ["CONNACK 0x87", "closed"]);
+    }
+    rig.connect(site("dashboard", "office"));
+    rig.publish("to/north/fridge", "3", 1);
+    assert!(rig.status().sites.unwrap().lacks_access_list);
+    assert!(rig.trouble("access-list-missing").contains("`accessFile`"));
+
+    rig.change_module(&hub_module(PATTERN));
+    rig.set_users("north office");
+    let north = rig.connect(NORTH);
+    assert_eq!(rig.hears(north).len(), 1);
 }
