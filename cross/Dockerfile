@@ -9,6 +9,8 @@ COPY --chown=10001:10001 empty /var/lib/fogfun
 USER 10001:10001
 WORKDIR /var/lib/fogfun
 VOLUME /var/lib/fogfun
+# A published port does not reach the container's loopback interface.
+ENV FOGFUN_PLAYGROUND_ADDRESS=0.0.0.0
 STOPSIGNAL SIGTERM
 # A degraded node counts as healthy, because a restart would not help: see docs/reference/install.md.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=60s --retries=5 CMD ["/fogfun", "status", "--healthy", "--data", "/var/lib/fogfun"]

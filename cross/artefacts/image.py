@@ -117,6 +117,7 @@ def container_settings() -> Json:
         "User": lines.pop("USER"),
         "WorkingDir": lines.pop("WORKDIR"),
         "Volumes": {lines.pop("VOLUME"): {}},
+        "Env": [lines.pop("ENV")],
         "StopSignal": lines.pop("STOPSIGNAL"),
         "Entrypoint": json.loads(lines.pop("ENTRYPOINT")),
         "Cmd": json.loads(lines.pop("CMD")),

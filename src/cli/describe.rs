@@ -5,6 +5,7 @@ use std::ops::Range;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fogfun_core::remote::config::{ServedTypes, UrlTemplate};
 use fogfun_core::remote::extension::NamedZone;
+use fogfun_core::remote::url::without_query;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_module::Specification;
@@ -22,7 +23,7 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
             ServedTypes::Namespace(namespace) => format!("{namespace}/*"),
         };
         let server = match &endpoint.url {
-            UrlTemplate::Text(url) => url.clone(),
+            UrlTemplate::Text(url) => without_query(url).to_owned(),
             UrlTemplate::Program(program) => program.to_string(),
         };
         json!({"functions": functions, "server": server, "bodyBytesMax": endpoint.transport.payload_bytes_max})

@@ -6,6 +6,7 @@ use std::path::Path;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::Secret;
 use fogfun_disk::files::read_small;
+use fogfun_document::error::without_url_password;
 use fogfun_host::programs::fingerprint;
 use fogfun_http::replicas::{Credentials, ReplicaSettings};
 use fogfun_module::Application;
@@ -22,7 +23,7 @@ pub(super) fn use_replicas(
         return secret.map_or(Ok(()), |_| Err(Failure::usage("--replica-secret needs --replicas URL")));
     };
     let parse = |text: &str| {
-        let wrong = |error| Failure::usage(format!("--replicas {text}: {error}"));
+        let wrong = |error| Failure::usage(format!("--replicas {}: {error}", without_url_password(text)));
         Url::parse(text.trim()).map_err(wrong)
     };
     let mut urls = urls.split(',').map(parse).collect::<Result<Vec<_>, _>>()?;

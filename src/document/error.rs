@@ -159,6 +159,8 @@ pub struct ErrorCollector {
     warnings: Vec<LoadError>,
     /// The environment variable `TZ`, which schedules use unless they specify a zone.
     pub time_zone: Option<String>,
+    /// The value of [`PLAYGROUND_ADDRESS_VARIABLE`].
+    pub playground_address: Option<String>,
     /// The values of the environment variables that the file uses. They may be secrets.
     pub variables: Vec<String>,
 }
@@ -171,6 +173,7 @@ impl ErrorCollector {
             omitted: 0,
             warnings: Vec::new(),
             time_zone: None,
+            playground_address: None,
             variables: Vec::new(),
         }
     }
@@ -321,16 +324,26 @@ fn without_secrets(line: &str) -> String {
     }
 }
 
-/// Masks the password in URLs such as `mqtt://user:password@host`.
+/// Masks the password in URLs such as `mqtt://user:password@host`, and a query, which may have a key.
 pub fn without_url_password(text: &str) -> String {
     let ends_word = |character: char| character.is_whitespace() || "\"'`".contains(character);
     let of_word = |word: &str| {
-        let authority = word.find("://").map_or(0, |scheme| scheme + "://".len());
-        let password = authority + word[authority..].find(':')? + 1;
-        let end = word.rfind('@').filter(|end| password < *end)?;
-        Some(starred(word, password..end))
+        let word = starred(word, password_in(word).unwrap_or_default());
+        starred(&word, query_in(word.trim_end_matches(ends_word)).unwrap_or_default())
     };
-    text.split_inclusive(ends_word).map(|word| of_word(word).unwrap_or_else(|| word.to_owned())).collect()
+    text.split_inclusive(ends_word).map(of_word).collect()
+}
+
+fn password_in(word: &str) -> Option<std::ops::Range<usize>> {
+    let authority = word.find("://").map_or(0, |scheme| scheme + "://".len());
+    let password = authority + word[authority..].find(':')? + 1;
+    Some(password..word.rfind('@')?)
+}
+
+/// Finds the query from its first value on.
+fn query_in(word: &str) -> Option<std::ops::Range<usize>> {
+    let query = word.find('?')?;
+    Some(query + word[query..].find('=')? + 1..word.len())
 }
 
 /// Replaces each character in `range` by a star, which keeps column numbers valid.
@@ -341,6 +354,8 @@ fn starred(text: &str, range: std::ops::Range<usize>) -> String {
     text.char_indices().map(star).collect()
 }
 
+/// The environment variable with the default address of the ports of StateFun's playground.
+pub const PLAYGROUND_ADDRESS_VARIABLE: &str = "FOGFUN_PLAYGROUND_ADDRESS";
 /// Source lines in a report are truncated to this length.
 const SOURCE_LINE_CHARACTERS_MAX: usize = 200;
 /// The bytes that a long message keeps at each of its ends.

@@ -16,7 +16,7 @@ use fogfun_mqtt::client::metrics::status_topic;
 use fogfun_mqtt::config::{BrokerConfig, EgressConfig, PatternLevel, Role};
 
 use super::board::BoardProfile;
-use super::error::{ErrorCollector, LoadErrors, SourceFile, Span};
+use super::error::{ErrorCollector, LoadErrors, PLAYGROUND_ADDRESS_VARIABLE, SourceFile, Span};
 use super::fields::{self, MappingReader};
 use super::kinds::{
     KINDS, Specification, TIME_KIND, TimeSettings, kind_names, merge_wiring, read_zone_file, share_broker,
@@ -40,6 +40,7 @@ impl Specification {
         let source = Arc::new(SourceFile::new(file_name, text));
         let mut errors = ErrorCollector::new(Arc::clone(&source));
         errors.time_zone = environment("TZ");
+        errors.playground_address = environment(PLAYGROUND_ADDRESS_VARIABLE).filter(|text| !text.is_empty());
         let time = TimeSettings::from_system(errors.time_zone.as_deref());
         let mut module = Self { source, time, ..Self::default() };
 

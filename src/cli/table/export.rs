@@ -1,18 +1,19 @@
 //! Streams the objects of a type as CSV or JSON Lines. It only reads, so it also works on a stopped node.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
 use fogfun_advice::table::{Cell, Row, RowReader, cell_of};
 use fogfun_core::admin::AdminReply;
 use fogfun_core::admin::objects::{Class, Field, Kind};
+use fogfun_process::logger::printable;
 use serde_json::Value;
 
 use super::ID;
 use super::cells::{guarded, guarded_id, is_number, quoted};
 use crate::cli::arguments::StateExport;
-use crate::cli::{Exit, Failure, addresses, ask, print_error};
+use crate::cli::{Exit, Failure, LAYOUT, addresses, ask, print_error};
 
 pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
     if arguments.json && arguments.decimal_comma {
@@ -24,16 +25,21 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
         None => states_as_columns(arguments)?,
     };
     let mut out = BufWriter::new(io::stdout().lock());
+    // A file must have each text as it is stored, but a terminal would obey its control codes.
+    let is_terminal = io::stdout().is_terminal();
+    let mut write_line = |line: &str| {
+        if is_terminal { writeln!(out, "{}", printable(line, LAYOUT)) } else { writeln!(out, "{line}") }
+    };
     let lacks = if arguments.json {
         visit_rows(&arguments.data, &arguments.function_type, class.as_ref(), |row| {
-            writeln!(out, "{}", json_of(row, &columns))
+            write_line(&json_of(row, &columns))
         })?
     } else {
         let format =
             if arguments.decimal_comma { CsvDialect::DecimalComma } else { CsvDialect::DecimalPoint };
-        written(writeln!(out, "{}", format.header(&columns)))?;
+        written(write_line(&format.header(&columns)))?;
         visit_rows(&arguments.data, &arguments.function_type, class.as_ref(), |row| {
-            writeln!(out, "{}", format.row(row, &columns))
+            write_line(&format.row(row, &columns))
         })?
     };
     written(out.flush())?;

@@ -102,15 +102,22 @@ impl Url {
     }
 }
 
+/// Shows the URL without its query, which may have a key such as Azure's `?code=`.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "https" } else { "http" };
+        let path = without_query(&self.path);
         match &self.server {
-            ServerAddress::Tcp { .. } => write!(f, "{scheme}://{}{}", self.host_header(), self.path),
-            ServerAddress::Unix { path } => write!(f, "{scheme}+unix://{}{}", path.display(), self.path),
+            ServerAddress::Tcp { .. } => write!(f, "{scheme}://{}{path}", self.host_header()),
+            ServerAddress::Unix { path: socket } => write!(f, "{scheme}+unix://{}{path}", socket.display()),
             ServerAddress::Program(process) => write!(f, "`{process}`"),
         }
     }
+}
+
+/// Returns a URL or a path up to its `?`.
+pub fn without_query(text: &str) -> &str {
+    text.split_once('?').map_or(text, |(before, _)| before)
 }
 
 fn own_port(tls: bool) -> u16 {
@@ -167,7 +174,15 @@ mod tests {
             ("https+unix://run/a.sock", unix(true, "/run/a.sock", "/")),
         ] {
             assert_eq!(Url::parse(text).unwrap(), expected, "{text}");
-            assert_eq!(Url::parse(&expected.to_string()).unwrap(), expected, "{text} again");
+            let shown = Url { path: without_query(&expected.path).to_owned(), ..expected.clone() };
+            assert_eq!(Url::parse(&expected.to_string()).unwrap(), shown, "{text} again");
+        }
+    }
+
+    #[test]
+    fn a_url_is_shown_without_its_query() {
+        for text in ["https://a.example/api/f", "http+unix:///run/a.sock/f"] {
+            assert_eq!(Url::parse(&format!("{text}?code=secret")).unwrap().to_string(), text);
         }
     }
 

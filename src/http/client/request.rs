@@ -4,6 +4,7 @@ use bytes::Bytes;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::url::Url;
+use fogfun_core::remote::url::without_query;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
 
@@ -50,7 +51,7 @@ impl Headers {
         let is_own = url.tls == call.url.tls && url.server == call.url.server;
         let mut request = Request::new(FullBody(Some(Bytes::clone(&call.body))));
         *request.method_mut() = Method::POST;
-        *request.uri_mut() = Uri::try_from(url.path.as_str()).map_err(|_| unfit(&url.path))?;
+        *request.uri_mut() = Uri::try_from(url.path.as_str()).map_err(|_| unfit(without_query(&url.path)))?;
         *request.headers_mut() = if is_own { self.own.clone() } else { self.redirected.clone() };
         let host = HeaderValue::try_from(host.as_str()).map_err(|_| unfit(&host))?;
         request.headers_mut().entry(HOST).or_insert(host);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, SizeLimits};
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
-use fogfun_document::error::ErrorCollector;
+use fogfun_document::error::{ErrorCollector, PLAYGROUND_ADDRESS_VARIABLE};
 use fogfun_document::fields::{self, MappingReader};
 use fogfun_document::keys;
 use fogfun_document::settings::DeclaredSettings;
@@ -50,7 +50,7 @@ pub(super) fn read_playground_ingress(
     errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
     let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/ingress`", errors)?;
-    let listen = listen(&mut fields, EVERY_INTERFACE, errors);
+    let listen = listen(&mut fields, playground_address(spec, errors), errors);
     fields.finish_leniently(playground_hint, errors);
     let role = HttpRole::Ingress(HttpIngress {
         dialect: RequestFormat::Playground,
@@ -72,12 +72,23 @@ pub(super) fn read_playground_egress(
     errors: &mut ErrorCollector,
 ) -> Option<DeclaredSettings<HttpConfig>> {
     let mut fields = MappingReader::new(spec, "`spec` of `io.statefun.playground.v1/egress`", errors)?;
-    let listen = listen(&mut fields, EVERY_INTERFACE, errors);
+    let listen = listen(&mut fields, playground_address(spec, errors), errors);
     let topics = fields.required("topics", "[greetings]").and_then(|node| topics(node, errors));
     fields.finish_leniently(playground_hint, errors);
     let role = HttpRole::PlaygroundEgress { topics: topics.unwrap_or_default() };
     let config = HttpConfig { name: PLAYGROUND_EGRESS, listen: listen?, role };
     Some(DeclaredSettings::new(config, spec, Vec::new()))
+}
+
+/// Returns the default address of the playground's ports. FogFun's images set the variable, because a port
+/// that a container publishes does not reach the container's loopback interface.
+fn playground_address(spec: &Yaml, errors: &mut ErrorCollector) -> IpAddr {
+    let Some(text) = errors.playground_address.clone() else { return LOOPBACK };
+    text.parse().unwrap_or_else(|_| {
+        let message = format!("the variable `{PLAYGROUND_ADDRESS_VARIABLE}` is not an IP address");
+        errors.add(spec.begin(), message, "for example `0.0.0.0` for every interface".to_owned());
+        LOOPBACK
+    })
 }
 
 fn playground_hint(key: &str) -> Option<&'static str> {
@@ -90,12 +101,12 @@ fn playground_hint(key: &str) -> Option<&'static str> {
 
 fn listen(
     fields: &mut MappingReader<'_>,
-    default: Ipv4Addr,
+    default: IpAddr,
     errors: &mut ErrorCollector,
 ) -> Option<SocketAddr> {
     let address = fields.optional("address").and_then(|node| keys::ip_address(node, errors));
     let port = fields::number(fields.required("port", "8090")?, 1, u16::MAX, errors)?;
-    Some(SocketAddr::new(address.unwrap_or(IpAddr::V4(default)), port))
+    Some(SocketAddr::new(address.unwrap_or(default), port))
 }
 
 /// Reads a path such as `/a/b`, and removes a trailing slash.
@@ -173,12 +184,9 @@ fn topics(node: &Yaml, errors: &mut ErrorCollector) -> Option<Vec<String>> {
     Some(topics)
 }
 
-/// The default address of an HTTP ingress. It has no authentication, so only this board can reach it by
+/// The default address of these ports. They have no authentication, so only this board can reach them by
 /// default.
-const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// The default address of the playground's ports, because the playground is for experiments and often runs in
-/// a container.
-const EVERY_INTERFACE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// The default of `idempotencyKeys`. It equals the default number of remembered MQTT message ids.
 const IDEMPOTENCY_KEYS: u16 = 32;
 const WAIT_MAX: Duration = Duration::from_secs(30);

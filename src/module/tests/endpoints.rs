@@ -361,13 +361,41 @@ fn the_playgrounds_greeter_links_without_any_function_of_ours() {
     let application = Application::link(Module::new(), parse(GREETER).unwrap()).unwrap();
     assert_eq!(application.http_ports().len(), 2);
     assert_eq!(application.egress(&PLAYGROUND_EGRESS), Some(application.at_brokers.len() + 1));
-    assert_eq!(application.connectors_of_kind::<HttpConfig>()[0].1.listen, "0.0.0.0:8090".parse().unwrap());
+    assert_eq!(application.connectors_of_kind::<HttpConfig>()[0].1.listen, "127.0.0.1:8090".parse().unwrap());
     let HttpRole::PlaygroundEgress { topics } = &application.connectors_of_kind::<HttpConfig>()[1].1.role
     else {
         panic!("an egress")
     };
     assert_eq!(topics, &["greetings"]);
     assert_eq!(translate("m", GREETER).unwrap(), GREETER);
+}
+
+#[test]
+fn a_variable_opens_both_ports_of_the_playground_to_a_container() {
+    let with = |value: &str| {
+        let environment = |name: &str| (name == "FOGFUN_PLAYGROUND_ADDRESS").then(|| value.to_owned());
+        Specification::parse("module.yaml", GREETER, &environment)
+    };
+    let application = Application::link(Module::new(), with("0.0.0.0").unwrap()).unwrap();
+    let ports = application.connectors_of_kind::<HttpConfig>();
+    assert_eq!(ports.iter().filter(|(_, config)| config.listen.ip().is_unspecified()).count(), 2);
+    assert!(with("all").unwrap_err().to_string().contains("FOGFUN_PLAYGROUND_ADDRESS"));
+}
+
+#[test]
+fn no_error_quotes_the_secret_of_a_url() {
+    let endpoint = "kind: io.statefun.endpoints.v2/http\nspec:\n  functions: a/*\n  urlPathTemplate:";
+    let egress =
+        "kind: fogfun.mqtt.v1/egress\nspec:\n  id: a/out\n  address: listener\n  format: text\n  topic:";
+    for (yaml, cause) in [
+        (format!("{endpoint} ftp://a/f?code=hush"), "is not http"),
+        (format!("{endpoint} http://ada:hush@a/f"), "user or password"),
+        (format!("{egress} https://a/hush"), "in line 6, a topic must not be the URL"),
+        (format!("{egress} HTTP://a/{{x}}/hush#"), "in line 6, a topic must not be the URL"),
+    ] {
+        let said = parse(&yaml).unwrap_err();
+        assert!(said.contains(cause) && !said.contains("hush"), "{said}");
+    }
 }
 
 const KAFKA: &str = "\

@@ -2,7 +2,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
-use fogfun_core::remote::url::ServerAddress;
+use fogfun_core::remote::url::{ServerAddress, without_query};
 
 use super::batch::CallProgress;
 use super::{RemoteCalls, UrlBreaker};
@@ -26,7 +26,7 @@ impl RemoteCalls {
 
             let programs = || functions().filter(|(_, function)| function.is_program());
             EndpointStatus {
-                url: url.url.to_string(),
+                url: self.name_of_url(index),
                 program: match &url.url.server {
                     ServerAddress::Program(process) => Some(process.to_string()),
                     ServerAddress::Tcp { .. } | ServerAddress::Unix { .. } => None,
@@ -53,6 +53,21 @@ impl RemoteCalls {
         };
 
         self.breakers.iter().enumerate().map(of).collect()
+    }
+
+    /// Returns a URL as users see it. URLs that differ only in their hidden query get the name of a function
+    /// too, because each metric needs labels of its own.
+    fn name_of_url(&self, index: usize) -> String {
+        let url = &self.breakers[index].url;
+        let is_twin = |other: &UrlBreaker| {
+            other.url != *url
+                && other.url.server == url.server
+                && without_query(&other.url.path) == without_query(&url.path)
+        };
+        match self.types.iter().find(|function| function.breaker == index) {
+            Some(function) if self.breakers.iter().any(is_twin) => format!("{url} for {}", function.name),
+            _ => url.to_string(),
+        }
     }
 
     fn methods(&self, index: usize, instances: &Instances) -> impl Iterator<Item = MethodStatus> {

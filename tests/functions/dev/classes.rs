@@ -254,6 +254,18 @@ fn status_names_the_sessions_only_on_a_terminal() {
 }
 
 #[test]
+fn an_export_escapes_control_codes_only_on_a_terminal() {
+    let Some(user) = user_with_running_house() else { return };
+    user.run(r#"fogfun state set home/room "$(printf 'a\033[2Jb')" humidity 3"#).unwrap();
+    let on_terminal = "../venv/bin/python -c 'import pty, sys; pty.spawn(sys.argv[1:])'";
+    let shown = user.run(&format!("{on_terminal} fogfun state export home/room")).unwrap();
+    assert!(shown.contains(r"a\u001b[2Jb") && !shown.contains('\x1b'), "{shown}");
+
+    let piped = user.run("fogfun state export home/room").unwrap();
+    assert!(piped.contains("a\x1b[2Jb"), "{piped}");
+}
+
+#[test]
 fn no_command_imports_the_application_as_root_under_sudo() {
     let Some(mut user) = User::with_python() else { return };
     if !rustix::process::geteuid().is_root() {
