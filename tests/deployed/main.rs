@@ -248,6 +248,40 @@ fn back_leads_past_a_version_that_has_failed_only_after_its_watch() {
     );
 }
 
+/// Gives `note` an output to a function, whose database is the directory /run/database, and keeps calling it.
+const WRITES_ROWS: &str = r#"
+    install -d -o fogfun /run/database
+    sed -i 's/import App,/import App, Output,/; s/len("noted")/self.book(1)/' app.py
+    sed -i 's|^class Room.*|def write(batch):\n    rows = open("/run/database/rows", "a")\n    print(batch, file=rows)\n\n&|' app.py
+    sed -i 's/^    total: .*/&\n    book = Output(write, int)/' app.py
+    deploy 0 attic
+    (set +x; while sleep 0.2; do call note || true; done) >/dev/null 2>&1 &
+    until [ -s /run/database/rows ]; do sleep 0.1; done
+"#;
+
+#[test]
+fn back_leads_past_versions_whose_output_function_fails() {
+    let script = r#"sed -i 's/print(batch/print(typo/' app.py
+        deploy 4
+        said 'The output `home/write` fails in a new way: NameError'
+        echo '# A fix that misses.' >>app.py
+        deploy 4
+        rm /run/database/rows
+        deploy 0 --back
+        until [ -s /run/database/rows ]; do sleep 0.1; done"#;
+    on_board(&[WRITES_ROWS, script].concat());
+}
+
+#[test]
+fn a_database_that_is_down_does_not_fail_an_update() {
+    let script = r#"mv /run/database /run/away
+        until "$FOGFUN" status --json --on attic | grep FileNotFoundError >/dev/null; do sleep 0.1; done
+        sed -i '1i # Each line moves.' app.py
+        deploy 0
+        said Deployed && said 'the output `home/write` still fails'"#;
+    on_board(&[WRITES_ROWS, script].concat());
+}
+
 #[test]
 fn after_an_update_that_has_not_started_only_the_second_back_goes_back() {
     on_board(

@@ -4,17 +4,22 @@
 //! the error message and the line number, so a device that keeps sending bad data does not fail each update.
 //! It does compare the text of the failing line of code.
 //!
+//! An output to a function or a URL is judged like a function. So a database that is down does not fail an
+//! update if the last working version has met the same error.
+//!
 //! A function that gets no call during the watch is judged later: the boards keep the baseline against which
 //! their version passed, and the next run of `deploy` compares the calls made since then with it.
 //!
 //! | a new version does not work if it | and the last one that has worked |
 //! |---|---|
-//! | has a function that fails | had no failure of that kind in that line of code |
+//! | has a function or an output that fails | had no failure of that kind in that line of code |
 //! | has a call without an answer after 30 s, in a function that has completed none | had no failure there |
 //! | lacks a connection | had all its connections |
 //! | gets no call for 30 s | was busy: it had calls in three of the six seconds before the update |
 
-use std::collections::BTreeMap;
+mod outputs;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fogfun_core::admin::reasons::FailedCall;
@@ -39,6 +44,11 @@ pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Baseline {
     /// The function types that have failed, each with the [`kind`] of its latest failures.
     failures: BTreeMap<String, Vec<String>>,
+    /// The outputs that have failed, each with the [`kind`] of its latest failures.
+    output_failures: BTreeMap<String, Vec<String>>,
+    /// The outputs that had delivered a result when the version was accepted. A restart resets the node's
+    /// own count, and must not make a database that is down look like a mistake in the version.
+    proven_outputs: BTreeSet<String>,
     /// Whether the version averaged at least one call per [`WATCH_TIME`] since its start.
     pub(crate) has_frequent_calls: bool,
     /// Whether the version was getting calls steadily just before it was replaced.
@@ -50,7 +60,7 @@ pub(crate) struct Baseline {
 pub(crate) enum UpdateVerdict {
     Works,
     Fails(Vec<NewFailure>),
-    /// A call to this address is still unanswered, and its function type has not completed any call.
+    /// A call to this address or output is still unanswered, and its function has not completed any call.
     Hangs(String),
     Disconnected,
     Silent,
@@ -59,41 +69,50 @@ pub(crate) enum UpdateVerdict {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NewFailure {
-    pub(crate) function_type: String,
-    pub(crate) cause: Option<String>,
+pub(crate) enum NewFailure {
+    Function { function_type: String, cause: Option<String> },
+    Output { name: String, cause: String },
 }
 
 impl Baseline {
     pub(crate) fn new(status: &Status) -> Self {
         let kinds = |function_type| causes(status, function_type).iter().map(|it| kind(it)).collect();
+        let of_output =
+            |(name, causes): (&str, Vec<&str>)| (name.to_owned(), causes.into_iter().map(kind).collect());
         let calls = u128::from(calls(status));
         Self {
             failures: failing(status).into_iter().map(|it| (it.to_owned(), kinds(it))).collect(),
+            output_failures: outputs::failures(status).into_iter().map(of_output).collect(),
+            proven_outputs: BTreeSet::new(),
             has_frequent_calls: calls > 0 && calls * WATCH_TIME.as_millis() >= status.node.uptime_ms.into(),
             is_busy: false,
             is_connected: is_connected(status),
         }
     }
 
-    /// Returns this baseline with the failures in `status` added as known ones.
-    pub(crate) fn with_known_failures(mut self, status: &Status) -> Self {
-        for (function_type, kinds) in Self::new(status).failures {
-            let known = self.failures.entry(function_type).or_default();
-            known.extend(kinds);
-            known.sort();
-            known.dedup();
-        }
+    /// Returns the baseline for later checks of the version with this `status`, which counts as working. Its
+    /// failures are added as known ones.
+    pub(crate) fn accepting(mut self, status: &Status) -> Self {
+        let accepted = Self::new(status);
+        add_kinds(&mut self.failures, accepted.failures);
+        add_kinds(&mut self.output_failures, accepted.output_failures);
+        self.proven_outputs = outputs::delivering(status);
         self
     }
 
-    /// Checks again a version that passed against this baseline. The version is broken if a function has a
-    /// new failure and has completed no call. This then returns the baseline for judging its fix.
+    /// Checks again a version that passed against this baseline. The version is broken if a function or an
+    /// output has a new failure and has completed no call. This then returns the baseline for judging its fix.
     pub(crate) fn review(&self, now: &Status) -> Option<Self> {
-        let failures = self.new_failures(now);
-        let is_broken = failures.iter().any(|failure| !has_completed_call(now, &failure.function_type));
+        let has_worked = |failure: &NewFailure| match failure {
+            NewFailure::Function { function_type, .. } => has_completed_call(now, function_type),
+            NewFailure::Output { name, .. } => {
+                self.proven_outputs.contains(name) || outputs::delivering(now).contains(name)
+            }
+        };
+        let is_broken = !self.new_failures(now).iter().all(has_worked);
         is_broken.then(|| Self {
             failures: self.failures.clone(),
+            output_failures: self.output_failures.clone(),
             has_frequent_calls: true,
             ..Self::new(now)
         })
@@ -114,15 +133,15 @@ impl Baseline {
     /// that the version gets new records.
     pub(crate) fn judge(&self, now: &Status, watched: Duration, calls_before: u64) -> Option<UpdateVerdict> {
         let failures = self.new_failures(now);
-        if failures.iter().any(|failure| failure.cause.is_some() && has_raised(now, failure)) {
+        if failures.iter().any(|failure| has_raised(now, failure)) {
             return Some(UpdateVerdict::Fails(failures));
         }
-        let has_calls = calls(now) > 0;
+        let has_calls = calls(now) > 0 || !outputs::failures(now).is_empty();
         if watched < if self.has_frequent_calls || has_calls { WATCH_TIME } else { QUIET_WATCH_TIME } {
             None
         } else if !failures.is_empty() {
             Some(UpdateVerdict::Fails(failures))
-        } else if let Some(address) = self.new_hang(now) {
+        } else if let Some(address) = self.new_hang(now).or_else(|| self.new_output_hang(now)) {
             (watched >= SILENCE_TIME_MAX).then(|| UpdateVerdict::Hangs(address.to_owned()))
         } else if self.is_connected && !is_connected(now) {
             Some(UpdateVerdict::Disconnected)
@@ -144,7 +163,22 @@ impl Baseline {
         })
     }
 
+    fn new_output_hang<'s>(&self, now: &'s Status) -> Option<&'s str> {
+        outputs::in_first_call(now).find(|name| !self.output_failures.contains_key(*name))
+    }
+
     fn new_failures(&self, now: &Status) -> Vec<NewFailure> {
+        let mut failures = self.new_function_failures(now);
+        for (name, causes) in outputs::failures(now) {
+            let known = self.output_failures.get(name).map_or(&[][..], Vec::as_slice);
+            if let Some(cause) = causes.into_iter().find(|cause| !known.contains(&kind(cause))) {
+                failures.push(NewFailure::Output { name: name.to_owned(), cause: cause.to_owned() });
+            }
+        }
+        failures
+    }
+
+    fn new_function_failures(&self, now: &Status) -> Vec<NewFailure> {
         let mut failures = Vec::new();
         for function_type in failing(now) {
             let mut causes = causes(now, function_type).into_iter();
@@ -158,9 +192,18 @@ impl Baseline {
                     cause => cause,
                 },
             };
-            failures.push(NewFailure { function_type: function_type.to_owned(), cause });
+            failures.push(NewFailure::Function { function_type: function_type.to_owned(), cause });
         }
         failures
+    }
+}
+
+fn add_kinds(known: &mut BTreeMap<String, Vec<String>>, more: BTreeMap<String, Vec<String>>) {
+    for (name, kinds) in more {
+        let known = known.entry(name).or_default();
+        known.extend(kinds);
+        known.sort();
+        known.dedup();
     }
 }
 
@@ -177,9 +220,16 @@ fn is_connected(status: &Status) -> bool {
     status.connectors().all(ConnectorStatus::is_connected)
 }
 
-/// Whether a function has raised an error. A call that gets no answer may still succeed when it is repeated.
+/// Whether a function has raised a known error. A call that gets no answer may still succeed when it is
+/// repeated, and so may that of an output.
 fn has_raised(status: &Status, failure: &NewFailure) -> bool {
-    status.functions().any(|it| it.function_type == failure.function_type && it.invocation_failures > 0)
+    let NewFailure::Function { function_type, cause: Some(_) } = failure else { return false };
+    status.functions().any(|it| it.function_type == *function_type && it.invocation_failures > 0)
+}
+
+/// Returns the outputs that fail now, or have given up a result since the node's start.
+pub(crate) fn failing_outputs(status: &Status) -> Vec<&str> {
+    outputs::failures(status).into_keys().collect()
 }
 
 /// Returns the function types that have failed since the node's start.

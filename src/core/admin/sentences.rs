@@ -58,6 +58,24 @@ pub fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
     last_error.split_once(&format!(":{port}: ")).map_or(last_error, |(_, cause)| cause)
 }
 
+/// Returns the reason in the text of an egress's problem, without the senders whose results wait.
+pub fn why_results_wait(problem: &str) -> &str {
+    problem.split_once(" wait, because ").map_or(problem, |(_, reason)| reason)
+}
+
+/// Returns the error of an output's function, if a problem or a dead letter quotes one.
+pub fn delivery_error(reason: &str) -> Option<&str> {
+    let introductions =
+        ["the call of the function failed: ", "the function refused it: ", " results, and the next too: "];
+    introductions.iter().find_map(|words| Some(reason.split_once(words)?.1))
+}
+
+/// Returns what `reason` says of the status of an HTTP response. `None` if it is not about a response.
+pub fn without_response_body(reason: &str) -> Option<&str> {
+    let status = reason.split_once(": ").map_or(reason, |(status, _)| status);
+    status.starts_with("the server answers ").then_some(status)
+}
+
 /// Splits the text about a program's exit into the cause and FogFun's `remedy`, if the text ends with
 /// `remedy`.
 pub fn cause_and_remedy<'a>(ended: &'a str, remedy: &'a str) -> (&'a str, &'a str) {
@@ -133,6 +151,21 @@ mod tests {
         );
         let replaced = "the other boards have replaced this one";
         assert_json(Exclusion::MayHaveOwnData(replaced.to_owned()), replaced);
+    }
+
+    #[test]
+    fn the_error_of_an_output_is_found_in_the_sentences_of_released_versions() {
+        for reason in [
+            why_results_wait("results wait, because the call of the function failed: a: b"),
+            "the function refused it: a: b",
+            "the function has refused the last 500 results, and the next too: a: b",
+        ] {
+            assert_eq!(delivery_error(reason), Some("a: b"));
+        }
+        assert_eq!(delivery_error("the operator set it aside"), None);
+
+        let problem = "the results of a/f/x for http://h wait, because the server answers 410 Gone: a: b";
+        assert_eq!(without_response_body(why_results_wait(problem)), Some("the server answers 410 Gone"));
     }
 
     #[test]

@@ -371,7 +371,7 @@ impl Rollout<'_> {
     pub(crate) fn accept(&self, active: &BoardFacts) -> Result<(), SshError> {
         let mut baseline = self.baseline.clone();
         if let Some(status) = &active.node.status {
-            baseline = baseline.with_known_failures(status);
+            baseline = baseline.accepting(status);
         }
         let accept = ScriptCall::Change(BoardChange::Accept(&baseline));
         self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, ScriptStdin::None))

@@ -166,6 +166,9 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<E
                 board.login
             ));
         }
+        for output in board.node.status.as_deref().map(watch::failing_outputs).unwrap_or_default() {
+            console.warn(&format!("warning: the output `{output}` still fails."));
+        }
     }
     for warning in rollout.shares.warnings(rollout.settings) {
         console.warn(&warning);
@@ -216,10 +219,14 @@ fn describe(verdict: &UpdateVerdict, board: &BoardFacts) -> String {
 fn describe_failures(failures: &[NewFailure], board: &BoardFacts) -> String {
     let tracebacks = board.node.status.as_deref().map(watch::tracebacks).unwrap_or_default();
     let mut lines: Vec<String> = tracebacks.iter().map(|line| format!("    {line}")).collect();
-    for NewFailure { function_type, cause } in failures {
-        let cause =
-            cause.clone().unwrap_or_else(|| format!("see `fogfun why {function_type} --on {}`", board.login));
-        lines.push(format!("Calls of `{function_type}` fail in a new way: {cause}"));
+    for failure in failures {
+        lines.push(match failure {
+            NewFailure::Function { function_type, cause } => {
+                let advice = format!("see `fogfun why {function_type} --on {}`", board.login);
+                format!("Calls of `{function_type}` fail in a new way: {}", cause.as_ref().unwrap_or(&advice))
+            }
+            NewFailure::Output { name, cause } => format!("The output `{name}` fails in a new way: {cause}"),
+        });
     }
     lines.join("\n")
 }

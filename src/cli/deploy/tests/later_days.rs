@@ -341,11 +341,7 @@ fn a_version_whose_function_only_fails_after_its_watch_has_not_worked() {
     let of_fix = passed.review(&node(0, typo)).unwrap();
     assert!(matches!(verdict(&of_fix, &node(0, typo)).0, UpdateVerdict::Fails(_)));
     assert_eq!([node(0, None), node(9, typo)].map(|now| passed.review(&now)), [None, None]);
-    assert_eq!(
-        passed.with_known_failures(&node(0, typo)).review(&node(0, typo)),
-        None,
-        "the user has accepted that"
-    );
+    assert_eq!(passed.accepting(&node(0, typo)).review(&node(0, typo)), None, "the user has accepted that");
 }
 
 #[test]

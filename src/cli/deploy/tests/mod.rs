@@ -3,6 +3,7 @@
 mod address;
 mod brokers;
 mod later_days;
+mod outputs;
 mod shares;
 mod versions;
 
