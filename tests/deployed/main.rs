@@ -628,6 +628,52 @@ fn a_share_may_belong_to_the_user_of_another_board() {
 }
 
 #[test]
+fn an_update_closes_the_settings_and_the_snapshots_to_other_accounts() {
+    on_board(
+        r#"as_other() { setpriv --reuid 4002 --regid 4002 --clear-groups "$@"; }
+        install -d -o 4001 /run/share/home
+        deploy 0 attic --snapshots /run/share
+        until ls /run/share/home/*.snapshot; do sleep 0.1; done
+        ! as_other rm -f /run/share/home/*.snapshot && ! as_other cat /etc/default/fogfun || exit 1
+
+        chmod -t /run/share/home
+        chmod 644 /etc/default/fogfun
+        echo UNIT=Wh >deploy.env
+        deploy 0
+        ! as_other rm -f /run/share/home/*.snapshot && ! as_other cat /etc/default/fogfun"#,
+    );
+}
+
+#[test]
+fn the_files_of_other_users_neither_stop_the_pruning_nor_displace_a_snapshot() {
+    on_board(
+        r#"own() { find /run/share/home -user fogfun -name '*.snapshot' | sort; }
+        # Waits until the node has written three more snapshots, and has pruned.
+        renew() {
+            for _ in 1 2 3; do
+                newest=$(own | tail -n 1)
+                call count
+                while [ "$(own | tail -n 1)" = "$newest" ]; do sleep 0.1; done
+            done
+            timeout 60 bash -c "$(declare -f own)"'; until [ "$(own | wc -l)" = 2 ]; do sleep 0.1; done'
+        }
+        install -d -o 4001 -m 1777 /run/share/home
+        echo 'FOGFUN_OPTIONS=--every 1s --keep 2' >>/etc/default/fogfun
+        deploy 0 attic --snapshots /run/share
+        renew
+        for year in 2001 2002 9001 9002; do
+            install -o 4002 -m 600 /dev/null "/run/share/home/fogfun-$year-${newest##*-}"
+        done
+        renew
+        ! grep 'cannot create a snapshot' /run/log || exit 1
+
+        chown fogfun /run/share/home
+        renew
+        test "$(find /run/share/home -user 4002 | wc -l)" = 2"#,
+    );
+}
+
+#[test]
 fn a_package_waits_for_the_lock_of_dpkg() {
     on_board(
         r#"mkdir -p ../package/DEBIAN ../release

@@ -32,7 +32,7 @@ use fogfun_process::spawn_thread;
 use fogfun_store::audit::GroupChecksums;
 use fogfun_store::{BaseWriter, LogDirectory, LogPosition, OpenError, found, set_aside};
 
-use self::place::{Destination, DestinationError, name_end};
+use self::place::{Destination, DestinationError, SavedSnapshot, name_end};
 use self::writers::delay_in;
 use crate::node::snapshot::{IncomingSnapshot, ReadError, WAIT_MAX, spawn};
 use crate::node::snapshot_status::SnapshotStatus;
@@ -199,15 +199,36 @@ impl SnapshotTask {
         let made = self.place.save(incoming)?;
         progress.newest = Some(StoredSnapshot { name: made.name.clone(), made_ms, writer });
 
-        // Remove the oldest snapshots. The new one counts towards `keep`.
         own.retain(|name| *name != made.name);
+        self.prune(own, &made)?;
+        Ok(self.every)
+    }
+
+    /// Removes the oldest of the `earlier` snapshots. The new one counts towards `keep`.
+    ///
+    /// [Foreign](Destination::is_foreign) snapshots do not count. So files that this board cannot remove do
+    /// not stop its pruning, and files with invented names displace no backup.
+    fn prune(&self, earlier: Vec<String>, made: &SavedSnapshot) -> Result<(), DestinationError> {
+        let (foreign, own): (Vec<String>, Vec<String>) =
+            earlier.into_iter().partition(|name| self.place.is_foreign(name, &made.name));
         let mut old = own[..(own.len() + 1).saturating_sub(self.keep.max(1))].to_vec();
+        let newest_old = old.last().cloned();
         if let Some(lacks) = &made.lacks {
             log::warn!("{} is incomplete: {lacks}", self.place.show(&made.name));
             self.spare_last_whole(&own, &mut old);
         }
         old.iter().try_for_each(|name| self.place.remove(name))?;
-        Ok(self.every)
+
+        // The directory's owner also removes what other boards have left, unless that may be the last
+        // complete snapshot.
+        if let Some(newest_old) = newest_old
+            && made.lacks.is_none()
+        {
+            for name in foreign.iter().filter(|name| **name < newest_old) {
+                let _not_the_owner = self.place.remove(name);
+            }
+        }
+        Ok(())
     }
 
     /// Removes the newest complete snapshot in `own` from the deletion list `old`. Also keeps newer snapshots

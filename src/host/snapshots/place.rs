@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use fogfun_disk::files::{private, sync_directory, unless_missing};
@@ -94,6 +94,16 @@ impl Destination {
         self.with_path(name, removed)
     }
 
+    /// Whether the snapshot `name` belongs to another user than the snapshot `own`, in a directory with the
+    /// sticky bit. Only that user and the directory's owner can remove it, and any account may have put it
+    /// there.
+    pub(super) fn is_foreign(&self, name: &str, own: &str) -> bool {
+        let Self::Directory(directory) = self else { return false };
+        let is_sticky = directory.metadata().is_ok_and(|found| found.mode() & STICKY_BIT != 0);
+        let owner = |name| directory.join(name).symlink_metadata().ok().map(|file| file.uid());
+        is_sticky && owner(name) != owner(own)
+    }
+
     /// Describes the data that is missing from a saved snapshot; `None` if it is complete. Reads the whole
     /// snapshot, unless its header already records a loss.
     pub(super) fn lacks(&self, name: &str) -> Result<Option<String>, Box<dyn Error>> {
@@ -160,7 +170,8 @@ fn save_file(
 /// Opens, locks and empties the file, waiting for any other writer to finish.
 fn open_unfinished(path: &Path) -> io::Result<File> {
     loop {
-        let file = private().create(true).truncate(false).open(path)?;
+        // In a directory that is open to all accounts, a link with this name could lead to a snapshot.
+        let file = private().create(true).truncate(false).custom_flags(libc::O_NOFOLLOW).open(path)?;
         // Some network file systems have no locks.
         let _has_none = file.lock();
         // Another writer may have finished meanwhile and renamed this file.
@@ -182,6 +193,7 @@ pub fn name_end(identity: u64) -> String {
 }
 
 const EXTENSION: &str = ".snapshot";
+const STICKY_BIT: u32 = 0o1000;
 
 /// Why an operation on a [`Destination`] has failed.
 #[derive(Debug, thiserror::Error)]
@@ -216,6 +228,17 @@ mod tests {
             }
             self.bytes.read(buffer)
         }
+    }
+
+    #[test]
+    fn a_link_in_place_of_the_unfinished_file_empties_no_snapshot() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshot = directory.path().join("fogfun-1.snapshot");
+        let unfinished = directory.path().join("fogfun-1.part");
+        std::fs::write(&snapshot, "state").unwrap();
+        std::os::unix::fs::symlink(&snapshot, &unfinished).unwrap();
+        open_unfinished(&unfinished).unwrap_err();
+        assert_eq!(std::fs::read_to_string(snapshot).unwrap(), "state");
     }
 
     #[test]

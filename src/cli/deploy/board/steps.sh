@@ -99,13 +99,22 @@ make_writable() {
     mkdir -p "$2" 2>/dev/null || as_user "$1" "$1" mkdir -p "$2" || return
     # The owner is read first, because another board of the share may be changing it to this user right now.
     owner=$(stat -c %u "$2")
-    ! can_write "$@" || return 0
+    if can_write "$@"; then
+        # Without the sticky bit, all users who may create files there may delete the snapshots too.
+        [[ $(stat -c %A "$2") != *w[x-] ]] || change_mode +t "$2" || true
+        return 0
+    fi
     # Another board of the share may need the owner that is there.
     if [ "$owner" = 0 ] && chown "$1" "$2" 2>/dev/null && can_write "$@"; then
         return 0
     fi
-    chmod a+rwx "$2" 2>/dev/null || as_user "$owner" "$(stat -c %g "$2")" chmod a+rwx "$2" 2>/dev/null || return
+    change_mode a+rwx,+t "$2" || return
     can_write "$@" && echo "All users may now create files in $2, because it belongs to another user."
+}
+
+# change_mode MODE DIRECTORY: on a share where root has no rights, only the owner can do that.
+change_mode() {
+    chmod "$@" 2>/dev/null || as_user "$(stat -c %u "$2")" "$(stat -c %g "$2")" chmod "$@" 2>/dev/null
 }
 
 # closed_directory USER PLACE: prints the outermost directory above the place that the user may not enter.

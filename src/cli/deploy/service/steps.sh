@@ -168,7 +168,7 @@ with_snapshot() {
 # write_options OPTIONS
 write_options() {
     [ "${1# }" != "$(service_options)" ] || return 0
-    { grep -v ^FOGFUN_OPTIONS= $settings || true; echo "FOGFUN_OPTIONS=${1# }"; } | write $settings
+    { grep -v ^FOGFUN_OPTIONS= $settings || true; echo "FOGFUN_OPTIONS=${1# }"; } | write $settings 600
 }
 
 # configure PLACE: without a place, the node writes no snapshots.
@@ -207,7 +207,7 @@ switch() {
     fi
     if ! systemctl --quiet is-active fogfun; then
         # The board has no old application, or that does not start with the new options either.
-        write $settings <<<"$before"
+        write $settings 600 <<<"$before"
         configure "$(service_option snapshots)"
     fi
     return 1
