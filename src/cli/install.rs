@@ -6,6 +6,7 @@
 
 pub(super) mod copy;
 mod folder;
+mod node_files;
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -41,6 +42,8 @@ const HARDWARE_PATH: &str = "etc/systemd/system/fogfun.service.d/hardware.conf";
 /// The service of `deploy --address`. Its other files lie below [`VERSIONS_PATH`].
 const ADDRESS_UNIT_PATH: &str = "etc/systemd/system/fogfun-address.service";
 const ENVIRONMENT_PATH: &str = "etc/default/fogfun";
+/// The settings may hold passwords. systemd reads them as root.
+const ENVIRONMENT_MODE: u32 = 0o600;
 const MODULE_EXAMPLE_PATH: &str = "etc/fogfun/module.yaml.example";
 const DATA_PATH: &str = "var/lib/fogfun";
 /// Replaces `=/usr/bin/fogfun` in the Debian package's systemd unit, to make the unit that `install` writes.
@@ -96,6 +99,7 @@ pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Res
     if needs_service && !is_update {
         root.install()?;
     }
+    root.protect_settings()?;
     root.hand_over_data()?;
     if arguments.hardware {
         root.allow_hardware()?;
@@ -265,11 +269,23 @@ impl InstallRoot {
         if environment.exists() {
             print(&format!("keep       {}", environment.display()));
         } else {
-            self.step("write", ENVIRONMENT_PATH, |path| write(path, ENVIRONMENT))?;
+            self.step("write", ENVIRONMENT_PATH, |path| {
+                replace(path, ENVIRONMENT_MODE, &|beside| fs::write(beside, ENVIRONMENT))
+            })?;
         }
         let unit = UNIT.replace("=/usr/bin/fogfun ", OWN_START);
         self.step("write", UNIT_PATH, |path| write(path, &unit))?;
         self.run("systemctl daemon-reload")
+    }
+
+    /// Closes existing settings to all accounts but root.
+    fn protect_settings(&self) -> Result<(), String> {
+        let found = self.path.join(ENVIRONMENT_PATH).metadata();
+        if found.is_ok_and(|file| file.mode() & 0o777 != ENVIRONMENT_MODE) {
+            let private = fs::Permissions::from_mode(ENVIRONMENT_MODE);
+            self.step("protect", ENVIRONMENT_PATH, |path| fs::set_permissions(path, private))?;
+        }
+        Ok(())
     }
 
     fn has_own_unit(&self) -> bool {

@@ -55,6 +55,8 @@ mod repair;
 mod replay;
 mod replica;
 mod replica_options;
+#[cfg(feature = "tools")]
+mod secret_files;
 #[cfg(feature = "sim")]
 mod sim;
 mod sites;

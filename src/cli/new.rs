@@ -8,7 +8,7 @@ use std::path::Path;
 use fogfun_host::programs::interpreter;
 
 use super::arguments::New;
-use super::{Exit, Failure, print};
+use super::{Exit, Failure, print, secret_files};
 
 const MODULE: &str = include_str!("templates/module.yaml");
 const PYTHON: &[(&str, &str)] = &[
@@ -16,14 +16,12 @@ const PYTHON: &[(&str, &str)] = &[
     ("test_functions.py", include_str!("templates/test_functions.py")),
     ("requirements.txt", REQUIREMENTS),
     ("Dockerfile", PYTHON_IMAGE),
-    (".dockerignore", NOT_IN_IMAGE),
 ];
 const APP: &[(&str, &str)] = &[
     ("app.py", include_str!("templates/app.py")),
     ("test_app.py", include_str!("templates/test_app.py")),
     ("requirements.txt", REQUIREMENTS),
     ("Dockerfile", PYTHON_IMAGE),
-    (".dockerignore", NOT_IN_IMAGE),
 ];
 const REQUIREMENTS: &str =
     "# The packages that the functions import, one per line, apart from fogfun and statefun.\n";
@@ -33,7 +31,6 @@ const JAVASCRIPT: &[(&str, &str)] = &[
     ("functions.test.js", include_str!("templates/functions.test.js")),
     ("package.json", include_str!("templates/package.json")),
     ("Dockerfile", include_str!("templates/javascript.Dockerfile")),
-    (".dockerignore", NOT_IN_IMAGE),
 ];
 // Cargo leaves a directory out of a package if it contains a file named Cargo.toml.
 const RUST: &[(&str, &str)] = &[
@@ -45,9 +42,8 @@ const RUST_APP: &[(&str, &str)] = &[
     ("Cargo.toml", include_str!("templates/manifest.toml")),
 ];
 const CHECK_PATH: &str = "    # check the path to FogFun's sources in Cargo.toml\n";
-const IGNORED: &str = include_str!("templates/gitignore");
-const NOT_IN_IMAGE: &str =
-    ".git\n.venv\ndata\ndeploy.env\nnode_modules\n**/*.snapshot\n**/__pycache__\n**/flink-module.yaml\n";
+const NOT_IN_GIT: &str = include_str!("templates/gitignore");
+const NOT_IN_IMAGE: &str = include_str!("templates/dockerignore");
 /// The longest application name. It leaves room in the names and client ids that are derived from it.
 const NAME_BYTES_MAX: usize = 64;
 
@@ -82,8 +78,14 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
         return Err(format!("{shown} exists and is not empty; choose another name").into());
     }
 
-    let module = module.as_deref().map(|text| ("module.yaml", text));
-    for (file, text) in files.iter().chain(&module).chain(&[(".gitignore", IGNORED)]) {
+    let mut files: Vec<(&str, String)> = files.iter().map(|&(file, text)| (file, text.to_owned())).collect();
+    if files.iter().any(|(file, _)| *file == "Dockerfile") {
+        files.push((".dockerignore", format!("{}\n{NOT_IN_IMAGE}", secret_files::dockerignore_lines())));
+    }
+    files.extend(module.map(|text| ("module.yaml", text)));
+    files.push((".gitignore", format!("{}\n{NOT_IN_GIT}", secret_files::gitignore_lines())));
+
+    for (file, text) in files {
         let path = directory.join(file);
         fs::create_dir_all(path.parent().unwrap_or(directory))
             .and_then(|()| fs::write(&path, text.replace("example", name)))

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support::fetched::{is_there, kept, python_sdk};
+use crate::support::mosquitto::free_port;
 use crate::support::scratch;
 
 const INSTALL: &str = "venv/bin/fogfun install 'mein Büro' --root root";
@@ -40,6 +41,60 @@ fn an_installed_application_needs_nothing_of_its_folder() {
     assert!(run("cat root/etc/systemd/system/*.d/installed.conf").unwrap().contains(start));
     assert_eq!(run("cd root/opt/fogfun/1 && stat -c %a . app/password").unwrap(), "750\n640\n");
     assert_eq!(run("ls root/opt/fogfun/1/app/data").unwrap(), "rooms.json\n");
+}
+
+#[test]
+fn of_a_data_directory_only_the_users_files_are_copied() {
+    let Some(home) = home_with_application() else { return };
+    let run = |script: &str| run(home.path(), script);
+    run("mkdir -p app/data && touch app/data/rooms.json log").unwrap();
+    let module = format!(
+        "kind: fogfun.http.v1/ingress\nspec: {{id: a/in, port: {}}}\n---\n\
+         kind: io.statefun.endpoints.v2/http\n\
+         spec: {{functions: a/*, urlPathTemplate: 'http://127.0.0.1:{}'}}\n",
+        free_port(),
+        free_port()
+    );
+    fs::write(home.path().join("app/module.yaml"), module).unwrap();
+
+    // A real node writes the files, so that this test notices a new one.
+    run(r#"cd app
+        "$FOGFUN" passwd --random ada --data data
+        "$FOGFUN" run --page 127.0.0.1:0 >../log 2>&1 &
+        until grep -q ^ready ../log; do kill -0 $! || { cat ../log; exit 1; }; sleep 0.1; done
+        kill $! && wait $!"#)
+    .unwrap();
+    run("venv/bin/fogfun install app --root root").unwrap();
+    assert_eq!(run("ls -A root/opt/fogfun/1/app/data").unwrap(), "rooms.json\n");
+}
+
+#[test]
+fn only_root_can_read_the_settings_even_if_they_were_open() {
+    let home = scratch("install");
+    let script = r#"for _ in new existing; do
+            "$FOGFUN" install --root root >/dev/null
+            stat -c %a root/etc/default/fogfun
+            chmod 644 root/etc/default/fogfun
+        done"#;
+    assert_eq!(run(home.path(), script).unwrap(), "600\n600\n");
+}
+
+#[test]
+fn a_new_folder_keeps_secret_files_out_of_git_and_the_image() {
+    let home = scratch("install");
+    let run = |script: &str| run(home.path(), script);
+    let Some(_) = is_there("git", run("git --version")) else { return };
+    run(r#""$FOGFUN" new --app app && cd app && git init -q
+        mkdir -p sites/north users && touch users/rooms.py
+        touch .env ca-key.pem devices-password sites/north/north.password sites/north/deploy.env"#)
+    .unwrap();
+
+    // Git reads the patterns of this `.dockerignore` as Docker does, unless they match a directory.
+    let others = |list: &str| run(&format!("git -C app ls-files --others --exclude-from={list}")).unwrap();
+    let code = ".dockerignore\n.gitignore\nDockerfile\napp.py\nrequirements.txt\ntest_app.py\n";
+    assert_eq!(others(".gitignore"), format!("{code}users/rooms.py\n"));
+    run("rm -r app/users").unwrap();
+    assert_eq!(others(".dockerignore"), code);
 }
 
 #[test]

@@ -101,7 +101,8 @@ impl Baseline {
     }
 
     /// Checks again a version that passed against this baseline. The version is broken if a function or an
-    /// output has a new failure and has completed no call. This then returns the baseline for judging its fix.
+    /// output has a new failure and has completed no call. This then returns the baseline for judging its
+    /// fix.
     pub(crate) fn review(&self, now: &Status) -> Option<Self> {
         let has_worked = |failure: &NewFailure| match failure {
             NewFailure::Function { function_type, .. } => has_completed_call(now, function_type),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use fogfun_host::node::snapshot::{IncomingSnapshot, ReadError};
 
+use super::node_files::{is_data_directory, is_of_node};
 use crate::cli::print;
 use crate::loading::module_file::has_application;
 
@@ -23,14 +24,6 @@ pub(in crate::cli) fn application(from: &Path, version: &Path, group: Option<u32
     // The destination counts as already entered, or a folder that contains it would be copied endlessly.
     let open = vec![version.canonicalize().unwrap_or_default()];
     DirectoryCopy { group, open, bytes: 0 }.tree(from, &version.join("app"))
-}
-
-/// Returns whether `directory` is a node's `log` or `base`. The user may keep other files beside them.
-fn is_of_node(directory: &Path) -> bool {
-    const NAMES: [&str; 2] = ["log", "base"];
-    NAMES.iter().any(|name| directory.ends_with(name))
-        && NAMES.iter().all(|name| directory.with_file_name(name).is_dir())
-        && !directory.parent().is_some_and(has_application)
 }
 
 fn is_snapshot(file: &Path) -> bool {
@@ -49,9 +42,16 @@ impl DirectoryCopy {
     fn tree(&mut self, from: &Path, to: &Path) -> Result<(), String> {
         let failed = |error: io::Error| format!("cannot copy {}: {error}", from.display());
         let Some(entries) = self.entry(from, to).map_err(failed)? else { return Ok(()) };
+        let has_data = is_data_directory(from);
+        if has_data {
+            print(&format!("skip       the node's files in {}; the service has its own", from.display()));
+        }
+
         for entry in entries {
             let name = entry.map_err(failed)?.file_name();
-            if !LEFT_OUT.iter().any(|left_out| name == *left_out) {
+            let text = name.to_string_lossy();
+            let is_left_out = LEFT_OUT.contains(&&*text) || has_data && is_of_node(&text);
+            if !is_left_out {
                 self.tree(&from.join(&name), &to.join(&name))?;
             }
         }
@@ -87,8 +87,6 @@ impl DirectoryCopy {
         } else if from.join("pyvenv.cfg").exists() {
             symlink("../".repeat(self.open.len() - 1) + "venv", to)?;
             skip("a virtual environment; the service builds its own from requirements.txt")
-        } else if is_of_node(from) {
-            skip("a node's data; the service has its own")
         } else if from.join("CACHEDIR.TAG").exists() {
             skip("a cache")
         } else {

@@ -1,6 +1,7 @@
 # docker build -t app .
 # docker run -d --restart always -e BROKER=HOST -v example-data:/var/lib/fogfun app
 #
+# .dockerignore keeps secret files out of the image. Mount each one: -v "$PWD/NAME:/etc/fogfun/NAME:ro"
 # FOGFUN is a release's fogfun-*.oci.tar: see docs/reference/install.md in FogFun's repository.
 ARG FOGFUN=fogfun:latest
 ARG BASE=node:22-slim

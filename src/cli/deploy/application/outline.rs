@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use fogfun_module::{PythonApp, Specification, UserDocumentFacts};
 
-use super::values;
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::board::facts::BoardFacts;
+use crate::cli::secret_files::has_secret_name;
 use crate::loading::module_file::OBJECTS_MARK;
 
 /// The directory in which systemd offers the service its credentials.
@@ -62,10 +62,10 @@ impl ModuleSummary {
         Specification::parse("module.yaml", &text, &variable).map(Self::new).unwrap_or_default()
     }
 
-    /// Whether the file with this path in the folder is secret: the module names it, or its name has an
-    /// ending such as `.key`.
+    /// Whether the file with this path in the folder is secret: the module names it, or it has a name
+    /// such as `server.key`.
     pub(crate) fn is_secret(&self, name: &str) -> bool {
-        values::has_secret_ending(name) || self.files.iter().any(|path| name_of(path) == name)
+        has_secret_name(name) || self.files.iter().any(|path| name_of(path) == name)
     }
 }
 

@@ -16,8 +16,6 @@ pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
 pub(crate) const ACCESS_LIST: &str = "access.acl";
 pub(crate) const ALL_TOPICS: &str =
     "pattern readwrite #\npattern readwrite $fogfun/#\npattern read $SYS/broker/#\n";
-/// Files with these endings are secret, even if only the functions read them.
-const SECRET_ENDINGS: [&str; 7] = ["-password", ".password", "-token", "users", ".env", ".key", ".pem"];
 /// The environment variable that names the host of a removed broker, so that the node does not try to delete
 /// its sessions there.
 pub(crate) const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
@@ -207,8 +205,4 @@ fn difference(name: &str, before: Option<&str>, after: Option<&str>) -> Option<D
 pub(crate) fn encode(own: &Variables, derived: &Variables, mode: BackendChoice) -> String {
     let line = |(name, value): (&String, &String)| mode.backend().encode_variable(name, value);
     own.iter().map(line).chain([DERIVED.to_owned()]).chain(derived.iter().map(line)).collect()
-}
-
-pub(crate) fn has_secret_ending(name: &str) -> bool {
-    SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending))
 }

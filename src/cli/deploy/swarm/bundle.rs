@@ -1,22 +1,23 @@
 //! Adds a Swarm's stack and secrets to the bundle that `deploy` uploads, and turns such a bundle back into an
 //! application's folder.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use fogfun_host::users::random_password;
 
 use super::stack::{self, Stack};
 use crate::cli::Failure;
-use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
 use crate::cli::deploy::application::release::ReleaseFiles;
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, StoredSettings};
+use crate::cli::deploy::application::{Application, VersionSource};
 use crate::cli::deploy::back::FetchedVersion;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::DeploySettings;
+use crate::cli::secret_files;
 
 /// The Dockerfile of a program in Rust, after its line `FROM`.
 const RUST_LAYERS: &str =
@@ -42,6 +43,9 @@ pub(super) fn pack(
     // A program that has run in the release's image may rely on its shell or its Python.
     let base_of_rust = if files.is_release_used(boards) { "fogfun-python" } else { "fogfun-base" };
     complete_context(bundle, application, base_of_rust)?;
+    if application.origin == VersionSource::Folder {
+        narrow_dockerignore(&bundle.path("app/.dockerignore"))?;
+    }
     if application.mosquitto.is_some() {
         add_mosquitto(bundle, application, &password, boards)?;
         stack.broker = Some(bundle.digest(&["mosquitto", "logins"], &password)?);
@@ -111,6 +115,16 @@ fn complete_context(bundle: &Bundle, application: &Application, base_of_rust: &s
         }
     }
     Ok(())
+}
+
+/// Removes the lines with which `new` keeps secrets and the node's data out of an image. The context has
+/// neither any more, so those lines would only drop an empty secret file, or the user's own files in `data`.
+fn narrow_dockerignore(path: &Path) -> io::Result<()> {
+    let Ok(text) = fs::read_to_string(path) else { return Ok(()) };
+    let of_secrets = secret_files::dockerignore_lines();
+    let is_needless = |line: &str| line == "data" || of_secrets.lines().any(|own| own == line);
+    let rest: Vec<&str> = text.lines().filter(|line| !is_needless(line)).collect();
+    fs::write(path, rest.join("\n"))
 }
 
 fn add_mosquitto(
@@ -184,4 +198,18 @@ fn return_secrets(packed: &FetchedVersion) -> io::Result<Vec<PathBuf>> {
         fs::rename(packed.path(stack::ACCESS_FILE), packed.path("app").join(ACCESS_LIST))?;
     }
     Ok(secrets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_image_of_a_swarm_lacks_only_what_the_user_ignores() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(".dockerignore");
+        fs::write(&path, secret_files::dockerignore_lines() + "data\nfilms\n").unwrap();
+        narrow_dockerignore(&path).unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), "films");
+    }
 }
