@@ -60,7 +60,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const NEXT_STEPS: &str = "
 Run `sudo fogfun install FOLDER` to install an application. Or write the module yourself:
     fogfun check /etc/fogfun/module.yaml && sudo systemctl enable --now fogfun
-To see the live page on another computer, run this there and open http://localhost:8094/:
+To see the live page, run this on your computer, and open the link that `sudo fogfun status` then prints:
     ssh -L 8094:127.0.0.1:8094 USER@BOARD
 Or create a user, set FOGFUN_OPTIONS=--page 0.0.0.0 in /etc/default/fogfun, and restart the service:
     sudo fogfun passwd NAME --data /var/lib/fogfun";
