@@ -45,7 +45,7 @@ fn run(seeds: std::ops::Range<u64>, change: impl Fn(&mut Plan)) -> (Option<(u64,
 #[test]
 fn all_logs_are_the_same_whatever_fails() {
     let from = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
-    let count = std::env::var("SEEDS").map_or(100, |count| count.parse().unwrap());
+    let count = std::env::var("SEEDS").map_or(quick_or_thorough(300, 3_000), |count| count.parse().unwrap());
     let (wrong, seen) = run(from..from + count, |_| {});
     assert_eq!(wrong, None);
     let least = [seen.leads, seen.crashes, seen.published, seen.confirmed, seen.copies, seen.members];

@@ -1,4 +1,4 @@
-//! Which answers of its followers a leader counts. The test acts as the followers.
+//! Which answers of the other boards a leader or a candidate counts. The test acts as those boards.
 
 use bytes::Bytes;
 
@@ -7,6 +7,8 @@ use super::*;
 const NOW: Instant = Instant::from_secs(1000);
 /// The index of the first entry of the leader's term.
 const FIRST: u64 = 2;
+/// The last entry of all boards before the election.
+const LAST: EntryPosition = EntryPosition { term: 1, index: FIRST - 1 };
 
 /// Board 1 as the leader, with a disk that syncs at once.
 struct LeaderBench {
@@ -19,22 +21,10 @@ struct LeaderBench {
 impl LeaderBench {
     /// Elects the leader of this many boards, and commits its first entry.
     fn new(boards: u64) -> Self {
-        let last = EntryPosition { term: 1, index: FIRST - 1 };
-        let start = RaftStart {
-            id: BoardId(1),
-            term_and_vote: TermAndVote { term: 1, vote: 0 },
-            folded: FoldedPrefix { position: last, members: Members::new((1..=boards).map(BoardId)) },
-            entries: Vec::new(),
-            lost_end: None,
-            seed: 0,
-        };
-        let mut bench = Self { raft: Raft::new(NOW, start), round: 0, confirmed: Vec::new() };
-
+        let mut bench = Self::before_election(boards);
         bench.receive(2, Rpc::TimeoutNow);
         for board in 2..=boards {
-            let election = ElectionKind::HandedOver;
-            let vote = Rpc::VoteGranted { election, last, committed: 1, runtime_ms: 0, runtime_term: 0 };
-            bench.receive(board, vote);
+            bench.grant_vote(board, ElectionKind::HandedOver);
         }
 
         for board in 2..=boards {
@@ -42,6 +32,24 @@ impl LeaderBench {
         }
         assert_eq!(bench.raft.committed(), FIRST);
         bench
+    }
+
+    fn before_election(boards: u64) -> Self {
+        let start = RaftStart {
+            id: BoardId(1),
+            term_and_vote: TermAndVote { term: 1, vote: 0 },
+            folded: FoldedPrefix { position: LAST, members: Members::new((1..=boards).map(BoardId)) },
+            entries: Vec::new(),
+            lost_end: None,
+            seed: 0,
+        };
+        Self { raft: Raft::new(NOW, start), round: 0, confirmed: Vec::new() }
+    }
+
+    fn grant_vote(&mut self, board: u64, election: ElectionKind) {
+        let rpc = Rpc::VoteGranted { election, last: LAST, committed: 1, runtime_ms: 0, runtime_term: 0 };
+        let message = RaftMessage { term: LAST.term + 1, rpc };
+        self.input(RaftInput::Message { from: BoardId(board), message });
     }
 
     fn acknowledge(&mut self, board: u64, index: u64, round: u64) {
@@ -106,4 +114,15 @@ fn after_a_log_mismatch_the_earlier_acknowledgements_of_a_follower_commit_nothin
 
     leader.acknowledge(2, index, round);
     assert_eq!(leader.raft.committed(), index);
+}
+
+#[test]
+fn a_pre_vote_that_arrives_during_the_election_is_not_a_vote() {
+    let mut candidate = LeaderBench::before_election(3);
+    candidate.raft.campaign(NOW, ElectionKind::PreVote);
+    candidate.grant_vote(2, ElectionKind::PreVote);
+    assert_eq!(candidate.raft.term(), LAST.term + 1);
+
+    candidate.grant_vote(3, ElectionKind::PreVote);
+    assert!(matches!(candidate.raft.role, Role::Candidate(_)));
 }

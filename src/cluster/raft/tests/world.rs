@@ -14,6 +14,11 @@ mod scenes;
 pub(super) use plan::{Plan, Plant};
 pub(super) use scenes::Scene;
 
+/// A healthy cluster commits at least this many entries in a second.
+const PROGRESS_ENTRIES: usize = 10;
+/// Boards with syncs of up to 100 ms get four further seconds to recover, and those with 20 ms get none.
+const SYNC_MICROS_PER_EXTRA_SECOND: u64 = 25_000;
+
 struct Board {
     raft: Option<Raft>,
     disk: Disk,
@@ -157,9 +162,18 @@ impl World {
         }
         self.heal();
         self.run(Duration::from_secs(3));
-        let middle = self.history.len();
+        let mut middle = self.history.len();
         self.run(Duration::from_secs(1));
-        if self.wrong.is_none() && self.history.len() < middle + 10 {
+
+        // Each election waits for syncs, so slow disks lose more of them, and each loss doubles the wait.
+        for _ in 0..self.plan.sync / SYNC_MICROS_PER_EXTRA_SECOND {
+            if self.history.len() < middle + PROGRESS_ENTRIES {
+                middle = self.history.len();
+                self.run(Duration::from_secs(1));
+            }
+        }
+
+        if self.wrong.is_none() && self.history.len() < middle + PROGRESS_ENTRIES {
             let boards: Vec<String> = self.boards.iter().map(|board| self.describe(board)).collect();
             self.wrong(format!(
                 "stuck: {middle} entries are committed, and no more once all is well: {boards:#?}"
