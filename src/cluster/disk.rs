@@ -5,6 +5,7 @@
 //! disk gets few large writes.
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::limits::Limit;
 use fogfun_store::{ReplicatedEntry, TermAndVote};
 
 use super::log::RaftLog;
@@ -68,8 +69,11 @@ impl DurabilityTracker {
             return None;
         }
         let follows = self.given;
-        let entries =
-            if follows < log.last().index { log.from(follows + 1, WRITE_BYTES_MAX) } else { Vec::new() };
+        let entries = if follows < log.last().index {
+            log.from(follows + 1, WRITE_BYTES_MAX.get())
+        } else {
+            Vec::new()
+        };
         self.given += entries.len() as u64;
         self.write = Some(WriteInFlight { last: self.given, term_and_vote, began: now });
         Some(LogWrite {
@@ -119,7 +123,7 @@ impl DurabilityTracker {
 }
 
 /// Bytes of entries in one write, which the store encodes in memory. Further entries wait for the next write.
-const WRITE_BYTES_MAX: u64 = 1024 * 1024;
+const WRITE_BYTES_MAX: Limit<u64> = Limit { real: 1024 * 1024, tiny: 8 * 1024 };
 /// The cap on a measured sync time. A longer sync means that the disk is stalled or failing (chosen: garbage
 /// collection in an SD card takes a second or two).
 const SLOW_MAX: Duration = Duration::from_secs(3);

@@ -18,6 +18,7 @@ use fogfun_core::connector::{
     Connector, ConnectorCondition, DeadLetterReason, MemoryUse, MessageId, OutgoingValue, SendError,
     StoredEntries, WorkerApi,
 };
+use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -377,7 +378,7 @@ impl Producer {
         // E6: a time of -1 means "no timestamp". A broker refuses a time that is far ahead.
         let clock_ms = if self.is_time_refused { None } else { self.clock_ms };
         let time_ms = clock_ms.map_or(-1, |clock_ms| clock_ms + now.as_millis().cast_signed());
-        let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX);
+        let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX.get());
 
         for (id, mut lanes) in led {
             let urgent = if self.brokers.quota.is_some() {
@@ -405,7 +406,7 @@ impl Producer {
                 parts.push(part);
                 // End the request when it is full. A fetch that looks for a sent batch covers one partition,
                 // because only the first is sure to get a whole batch.
-                if urgent == LaneRequestKind::ReadBack || bytes >= REQUEST_BYTES_MAX {
+                if urgent == LaneRequestKind::ReadBack || bytes >= REQUEST_BYTES_MAX.get() {
                     break;
                 }
             }
@@ -567,7 +568,7 @@ impl Connector for Producer {
 }
 
 /// No further batch is added to a produce request once it has this many bytes.
-const REQUEST_BYTES_MAX: usize = 512 * 1024;
+const REQUEST_BYTES_MAX: Limit<usize> = Limit { real: 512 * 1024, tiny: 1024 };
 /// If the egress tracks more topics than this, it forgets those without waiting records.
 const TOPICS_KEPT: usize = 256;
 

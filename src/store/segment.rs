@@ -19,7 +19,7 @@
 use std::io;
 use std::ops::Range;
 
-use fogfun_core::limits::READ_ATTEMPTS_MAX;
+use fogfun_core::limits::{Limit, READ_ATTEMPTS_MAX};
 
 use super::entry::{ENTRY_HEADER_BYTES, StoredEntry, encode_ballot};
 use super::sealed_block::{seal, unseal};
@@ -209,8 +209,8 @@ impl SegmentBytes {
         let length = disk.length(&mut file)?;
         let length = usize::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge)?;
         self.bytes.resize(length, 0);
-        for start in (0..length).step_by(READ_BYTES) {
-            let end = length.min(start + READ_BYTES);
+        for start in (0..length).step_by(READ_BYTES.get()) {
+            let end = length.min(start + READ_BYTES.get());
             let chunk = &mut self.bytes[start..end];
             if disk.read(&mut file, start as u64, chunk).is_ok() {
                 continue;
@@ -240,6 +240,6 @@ const COPY_OFFSET: usize = SEGMENT_HEADER_BYTES / 2;
 /// segment number and identity.
 const BALLOT_BYTES: usize = ENTRY_HEADER_BYTES + 3 * size_of::<u64>();
 /// A segment file is read in chunks of this size.
-const READ_BYTES: usize = 256 * 1024;
+const READ_BYTES: Limit<usize> = Limit { real: 256 * 1024, tiny: 2 * PAGE_BYTES };
 /// The smallest unit that a disk writes or loses.
 pub(super) const PAGE_BYTES: usize = 4096;

@@ -19,6 +19,7 @@
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
+use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::KeyKind;
 use fogfun_core::state::value::to_cbor;
@@ -285,13 +286,13 @@ impl DeliveryQueue {
         dropped
     }
 
-    /// Drops the oldest stored records until the rest fit into `bytes_max`, but at most 1,024 in one call.
-    /// Returns how many.
+    /// Drops the oldest stored records until the rest fit into `bytes_max`, but at most [`DROPPED_AT_ONCE`]
+    /// in one call. Returns how many.
     pub(super) fn drop_from_storage(&mut self, bytes_max: u64, context: &mut ListenerContext<'_>) -> u64 {
         let mut excess = self.stored_bytes.saturating_sub(bytes_max);
         let mut oldest = Vec::new();
         self.scan(self.droppable.max(self.unsent), context, &mut |number, value| {
-            if excess == 0 || oldest.len() >= DROPPED_AT_ONCE {
+            if excess == 0 || oldest.len() >= DROPPED_AT_ONCE.get() {
                 return ControlFlow::Break(());
             }
             if let Ok(StoredDelivery { record: Some(_), qos, .. }) = minicbor::decode(value) {
@@ -659,6 +660,6 @@ const _: () = assert!(PACKET_IDS < UNUSED_ID as u64);
 const COPIES_BYTES_MAX: usize = 256 * 1024;
 /// The most stored records that one call drops from a queue, which limits the size of the resulting log
 /// entry.
-const DROPPED_AT_ONCE: usize = 1_024;
+const DROPPED_AT_ONCE: Limit<usize> = Limit { real: 1_024, tiny: 8 };
 /// An unacknowledged record counts as skipped once the client has acknowledged one this many records later.
 const LATER_ACKS_MIN: u64 = 100;
