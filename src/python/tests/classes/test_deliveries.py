@@ -139,6 +139,17 @@ class Calls(unittest.TestCase):
         serving(insert, ("def write", "async def write"))(Message(SALE))
         self.assertEqual(len(deliveries), 1)
 
+    def test_a_call_that_returns_a_generator_has_failed(self) -> None:
+        def rows(sales: list[Any]) -> Any:
+            yield from sales
+
+        async def async_rows(sales: list[Any]) -> Any:
+            yield sales
+
+        for on_call in [rows, async_rows]:
+            with redirect_stderr(io.StringIO()), self.assertRaisesRegex(TypeError, "returned a generator"):
+                serving(on_call)(Message(SALE))
+
     def test_only_a_listed_exception_or_a_reject_is_a_refusal_and_each_names_its_line(self) -> None:
         for error, is_refusal in [
             (UnicodeError("why"), True),
