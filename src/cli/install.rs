@@ -17,6 +17,7 @@ use std::{fs, io};
 use fogfun_advice::health::{HealthReport, judge};
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, Status};
+use fogfun_disk::files::read_small;
 use fogfun_host::ram;
 use fogfun_module::{LoadErrors, Specification};
 use fogfun_process::clock::wall_ms;
@@ -237,6 +238,12 @@ impl InstallRoot {
             && let Some(errors) = certain_errors(&file.name, &file.text)
         {
             return Err(format!("{errors}\n\nNothing was changed."));
+        }
+        // If the module needs the service's variables, the service's first start checks this instead.
+        if let Ok(module) = Specification::parse(&file.name, &file.text, &|_| None) {
+            module
+                .check_access_of_sites(&read_small)
+                .map_err(|errors| format!("Nothing was changed.\n\n{errors}"))?;
         }
         if self.is_system && !self.is_dry && !Path::new("/run/systemd/system").exists() {
             let remedy =

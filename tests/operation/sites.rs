@@ -82,6 +82,9 @@ fn a_hub_without_an_access_list_starts_only_if_it_has_data_and_then_raises_an_al
         let said = String::from_utf8(refused.stderr).unwrap();
         assert!(!refused.status.success() && said.contains("pattern read to/%u"), "{said}");
     }
+    let mut install = std::process::Command::new(node::example("counting"));
+    let install = install.arg("install").arg(module.parent().unwrap()).arg("--root").arg(&new);
+    assert!(String::from_utf8(install.output().unwrap().stderr).unwrap().contains("pattern read to/%u"));
     assert!(!new.exists());
 
     start(&mut hub);

@@ -14,6 +14,7 @@ RUN npm install --omit=dev --no-audit --no-fund && install -d -o 10001 -g 10001 
 COPY --chown=10001:10001 . ./
 USER 10001:10001
 VOLUME /var/lib/fogfun
+ENV FOGFUN_PLAYGROUND_ADDRESS=0.0.0.0
 HEALTHCHECK --start-period=60s --retries=5 CMD ["/fogfun", "status", "--healthy", "--data", "/var/lib/fogfun"]
 ENTRYPOINT ["/fogfun"]
 CMD ["run", "/etc/fogfun/module.yaml", "--data", "/var/lib/fogfun"]

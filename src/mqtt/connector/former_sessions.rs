@@ -35,8 +35,8 @@ pub fn retire(leftover: LeftoverKeys<'_>) -> SessionCleanupPlan {
     SessionCleanupPlan { dead_letters: letters_for_urls(recovered), ..plan }
 }
 
-/// Returns the unsent results as dead letters if each has a URL as its topic, because no module can send them.
-/// Beside other results they stay, and the session refuses them when the module declares it again.
+/// Returns the unsent results as dead letters if each has a URL as its topic, because no module can send
+/// them. Beside other results they stay, and the session refuses them when the module declares it again.
 fn letters_for_urls(recovered: RecoveredSession) -> Vec<(Envelope, DeadLetterReason)> {
     let (records, _) = recovered.into_outbox();
     if !records.iter().all(|record| is_url(&record.topic)) {
