@@ -579,6 +579,10 @@ explain! {
             "The payload is not in the topic's `format`.";
         Id => "The record's id (which selects the function instance) or its message id is missing or \
             invalid.";
+        Reused => "At least ten records in a row had [a known message id with another \
+            payload](mqtt.md#a-reused-message-id), as after a restart of the device's counter.";
+        ReusedQuiet => "The record had a known message id with another payload, and is probably a repeat. \
+            The dead letter is [quiet](#quiet-dead-letters).";
         TooLong => "The payload, the function instance's id or the message id is longer than allowed.";
         TooLarge =>
             "The record exceeds `packetBytesMax`, or 8 MiB from Kafka. Its payload is not kept.";
@@ -593,7 +597,8 @@ explain! {
             and Rust).";
         NotPublishable => "A function sent an egress a value that the egress cannot publish or send as a \
             request.";
-        Skipped => "Every method of a hub has skipped this record of [a site](listener.md#the-health-of-sites).";
+        Skipped => "Every method of a hub has skipped this record of [a \
+            site](listener.md#the-health-of-sites). The dead letter is [quiet](#quiet-dead-letters).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version stored the dead letter without a kind.";
     }

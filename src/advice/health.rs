@@ -371,9 +371,7 @@ fn check_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<
 fn check_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    // Records that no method's parameters match (skipped) are no problem here: a site may send unneeded ones.
-    // `check_sites` reports a site whose records are all skipped.
-    for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
+    for group in status.dead_letters().filter(|group| !group.is_quiet()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
         sum.dropped += group.dropped;
@@ -424,6 +422,7 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     };
 
     let has_expired = kind == DeadLetterKind::Expired.as_str();
+    let is_reused = kind == DeadLetterKind::Reused.as_str();
     let halts = group.full == Some(FullGroup::Waits);
     let (which, link) = if is_function {
         let id = percent_encoded(newest.map_or("", |newest| &newest.id));
@@ -444,6 +443,16 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
             (false, _) if has_expired => {
                 "Fix the cause, and retry the results that belong to a history, such as readings. Drop \
                  outdated set points and commands, because a retry would send them last."
+            }
+            (true, _) if is_reused => {
+                "The node is not accepting messages until there are fewer dead letters. If the device's \
+                 counter has restarted, or its id is constant, run `fogfun dlq retry --reason reused --yes`. \
+                 If these are repeats with a new time, drop them."
+            }
+            (false, _) if is_reused => {
+                "If the device's counter has restarted, or its id is constant, these are new records: run \
+                 `fogfun dlq retry --reason reused --yes`, and let the device send random ids. If they are \
+                 repeats with a new time, drop them."
             }
             (true, _) => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, then \

@@ -194,7 +194,8 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
     let count = ask::count(data, &AdminRequest::DeadLetterCount { letters: letters.clone() })?;
     if count == 0 {
         let text = "not found: no dead letter matches; `fogfun dlq list` shows the type and id of each. A \
-                    record that an ingress refused has the type fogfun/session";
+                    record that an ingress refused has the type fogfun/session. Skipped records, and those \
+                    with a reused message id, need --reason or their key";
         return Err(Failure(Exit::NotFound, text.to_owned()));
     }
     let is_named = letters.key.is_some();

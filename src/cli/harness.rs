@@ -93,6 +93,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
     let mut answer = message(decoded.id.as_deref(), &decoded.value);
     if let Some(key) = decoded.repeat_key {
         answer["messageId"] = json!({
+            "payload_hash": key.payload_hash,
             "scope": String::from_utf8(key.scope)?,
             "id": String::from_utf8(key.id)?,
             "remembered": key.remembered,

@@ -10,7 +10,8 @@ use fogfun_core::admin::objects::{Class, Field, Kind, ObjectAnswer, ObjectAsk, O
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, AdminValue, DeadLetterFilter, StateEntry, StateFilter, TimerEntry,
+    AdminReply, AdminRequest, AdminValue, DeadLetterFilter, DeadLetterKind, StateEntry, StateFilter,
+    TimerEntry,
 };
 
 use super::addresses::{class_of, warn_of_unknown_type};
@@ -237,9 +238,12 @@ impl RemovalPreview {
             id: id.clone(),
             ..Default::default()
         };
+        let reason = Some(DeadLetterKind::Skipped.to_string());
+        let skipped = DeadLetterFilter { reason, ..letters.clone() };
         let counts = [
             (AdminRequest::MessageCount { function_type, id }, "waiting message"),
             (AdminRequest::DeadLetterCount { letters }, "dead letter"),
+            (AdminRequest::DeadLetterCount { letters: skipped }, "skipped record"),
         ];
         for (question, what) in counts {
             if let number @ 1.. = ask::count(data, &question)? {

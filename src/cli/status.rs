@@ -181,6 +181,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
 
     rows.splice(3..3, oldest(status).iter().flat_map(|words| wrapped_row("Oldest", words)));
     rows.splice(2..2, describe_skips(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
+    rows.extend(describe_reuses(status).iter().flat_map(|words| wrapped_row("Kept", words)));
     rows.extend(summarise_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
     rows.extend(summarise_replicas(node).map(|words| ("Replicas", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
@@ -282,20 +283,35 @@ fn waiting(status: &Status) -> String {
     // and Kafka's transaction markers.
     let reading =
         status.connectors().filter(|it| !it.flink.as_ref().is_some_and(|flink| flink.has_restarted));
-    let skipped = status.dead_letters().filter(|group| group.kind == DeadLetterKind::Skipped.as_str());
     let kinds = [
         (reading.filter_map(|connector| connector.lag).fold(0, u64::saturating_add), "record", " in Kafka"),
         (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
         (results, "result", " to send"),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),
-        (skipped.map(|group| group.letters).sum(), "skipped record", " for `fogfun dlq retry`"),
+        (
+            letters_of(status, DeadLetterKind::Skipped),
+            "skipped record",
+            " for `fogfun dlq retry --reason skipped`",
+        ),
     ];
     let kinds = kinds.iter().filter(|(number, ..)| *number > 0);
     let words: Vec<_> = kinds.map(|&(number, what, tail)| count(number, what) + tail).collect();
     let words = if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
     words
         + if status.is_on_flink() { " on this node; Flink's messages and timers are not counted" } else { "" }
+}
+
+/// Counts the records with a reused message id that raise no alarm.
+fn describe_reuses(status: &Status) -> Option<String> {
+    let kind = DeadLetterKind::ReusedQuiet;
+    let letters = letters_of(status, kind);
+    let repeats = count(letters, "probable repeat");
+    (letters > 0).then(|| format!("{repeats} with another payload: `fogfun dlq list --reason {kind}`"))
+}
+
+fn letters_of(status: &Status, kind: DeadLetterKind) -> u64 {
+    status.dead_letters().filter(|group| group.kind == kind.as_str()).map(|group| group.letters).sum()
 }
 
 /// Lists the boards that force lower size limits on the cluster than this board would allow.

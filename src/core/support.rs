@@ -54,6 +54,9 @@ pub enum DataFeature {
     CarriedContinuations,
     /// The [short tickets](crate::admin::carried) that objects store and answer with if they reply later.
     ShortTickets,
+    /// [Lists of message ids](crate::connector::id::RecentIds) with fingerprints of the payloads, and the
+    /// archives of their bursts.
+    MessageIdFingerprints,
     /// A new feature goes before this variant.
     End,
 }

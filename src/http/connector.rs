@@ -16,8 +16,9 @@ use fogfun_core::connector::{
     DryRunSubstitute, OfferOutcome, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
-use fogfun_core::value::message::Headers;
+use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::{Address, TypeName, TypedValue};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::config::{AllowedTargets, HttpConfig, HttpIngress, HttpRole};
 
@@ -108,9 +109,12 @@ impl Connector for HttpConnector {
             unreachable!("the server sends only this")
         };
         let PostedRecord { target, value, headers, idempotency, reply_to } = record.clone();
-        let scope = || [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat();
-        let repeat_key =
-            idempotency.map(|(id, remembered)| DeduplicationKey { scope: scope(), id, remembered });
+        let repeat_key = idempotency.map(|(id, remembered)| DeduplicationKey {
+            scope: [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat(),
+            id,
+            payload_hash: hash_request(&value, headers.as_deref()),
+            remembered,
+        });
         let targets = std::slice::from_ref(target.function_type());
         let id = Some(target.id().into());
         let taken = worker.offer(DecodedRecord { targets, id, value, headers, repeat_key, reply_to });
@@ -131,6 +135,12 @@ impl Connector for HttpConnector {
     fn status(&self, _: ConnectorStatus) -> Option<ConnectorStatus> {
         None
     }
+}
+
+/// Hashes a request's body and the method that it calls. Other headers may differ in each attempt.
+fn hash_request(body: &TypedValue, headers: Option<&Headers>) -> u64 {
+    let method = headers.and_then(|headers| headers.bytes(METHOD)).unwrap_or_default();
+    xxh3_64_with_seed(body.bytes(), xxh3_64(method))
 }
 
 /// With the target's function type appended, the namespace of the idempotency keys of HTTP requests.

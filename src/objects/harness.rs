@@ -124,16 +124,17 @@ impl Harness {
         Ok(self)
     }
 
-    /// Publishes a record. A method with `message_id` does not get a repeat.
+    /// Publishes a record. A method with `message_id` gets no record with a known id.
     ///
     /// # Errors
-    /// If no method takes the topic, the payload does not fit, or a method fails.
+    /// If no method takes the topic, the payload does not fit, a method fails, or ten records in a row reuse
+    /// a message id.
     pub fn publish(&mut self, topic: &str, payload: impl AsRef<[u8]>) -> Result<Effects> {
         let routed = inputs::record(&self.application, None, topic, payload.as_ref())?;
         if routed.is_empty() {
             return Err(format!("no method handles the topic `{topic}`").into());
         }
-        self.messages.extend(inputs::without_repeats(routed, &mut self.seen));
+        self.messages.extend(inputs::without_repeats(routed, self.now_ms, &mut self.seen)?);
         self.finish_step()
     }
 
@@ -404,7 +405,7 @@ impl Harness {
             self.effects.published.push(Sent::new(&record.topic, &record.payload));
             let broker = Some(session.broker_name());
             let routed = inputs::record(&self.application, broker, &record.topic, &record.payload)?;
-            self.messages.extend(inputs::without_repeats(routed, &mut self.seen));
+            self.messages.extend(inputs::without_repeats(routed, self.now_ms, &mut self.seen)?);
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
             let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };
             let (_, body) = config.show(&OutgoingValue {

@@ -14,8 +14,8 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xc934_b0e0_64a0_a8aa),
-    (Workload::Counting, 2, 0xf372_d18f_29a4_f9fc),
+    (Workload::Counting, 1, 0xd0a9_a771_98f2_2ca8),
+    (Workload::Counting, 2, 0x2d75_e9ee_45bc_ba38),
     (Workload::Counting, 3, 0x4850_e37a_5469_b036),
     (Workload::Trees, 1, 0xb8c8_5dd9_8255_aa77),
     (Workload::Trees, 2, 0xfe67_ead9_c1c5_b72b),

@@ -356,6 +356,10 @@ fn hint(kind: DeadLetterKind) -> Option<&'static str> {
             "module.yaml does not map these messages to a function and an id. Fix it, then send them \
                 again.",
         ),
+        DeadLetterKind::Reused => Some(
+            "Send them again if they are new messages, as after a restart of the device's counter. Drop them \
+                if they are repeats with a new time.",
+        ),
         _ => None,
     }
 }

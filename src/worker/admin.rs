@@ -398,7 +398,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<AdminReply, TaskError> {
         let mut count = 0;
         let mut error = None;
-        for key in self.letters().find(letters)? {
+        for key in self.letters().find_for_retry(letters)? {
             let has_room = !self.is_above(MemoryWatermark::Suspend)
                 && !self.epochs.is_full()
                 && self.admit_stored_message();
@@ -422,7 +422,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             // fails.
             self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             if is_record {
-                self.retry_record(now, &target, dead.letter);
+                self.retry_connector_letter(now, &target, dead.letter);
             } else {
                 let message = join(target, dead.letter);
                 self.epochs.add_dirty(credit_of(&message) as usize);

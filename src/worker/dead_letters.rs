@@ -2,8 +2,8 @@
 //! counts the rest.
 //!
 //! A group holds the failures of one ingress or egress with one kind of reason, or those of one function
-//! type. So a faulty device displaces dead letters only in the groups that it fills. The records from sites
-//! (remote nodes) that a function has skipped are a further group, which always drops when it is full.
+//! type. So a faulty device displaces dead letters only in the groups that it fills. Each kind of
+//! [quiet letters](DeadLetterKind::is_quiet) is a further group, which always drops when it is full.
 //!
 //! ```text
 //! the first 10, which show how it began │ dropped, and counted durably │ the newest
@@ -77,14 +77,15 @@ impl DeadLetters {
         }
     }
 
+    /// The number of dead letters that are not quiet.
     pub(crate) fn count(&self) -> u64 {
-        self.groups.values().map(|group| group.letters.len() as u64).sum()
+        self.ordinary_groups().map(|group| group.letters.len() as u64).sum()
     }
 
-    /// The number of dead letters per function type and id.
+    /// The number of dead letters that are not quiet, per function type and id.
     pub(crate) fn by_address(&self) -> BTreeMap<(&str, &str), u64> {
         let mut counts = BTreeMap::new();
-        for (_, key) in self.groups.values().flat_map(|group| group.letters.keys()) {
+        for (_, key) in self.ordinary_groups().flat_map(|group| group.letters.keys()) {
             if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) {
                 *counts.entry((function_type, id)).or_default() += 1;
             }
@@ -144,8 +145,12 @@ impl DeadLetters {
             && self.groups.get(&name).is_some_and(|group| self.is_full(group))
     }
 
+    fn ordinary_groups(&self) -> impl Iterator<Item = &LetterGroupIndex> {
+        self.groups.iter().filter(|(name, _)| !name.is_quiet()).map(|(_, group)| group)
+    }
+
     fn drops(&self, name: &LetterGroupKey) -> bool {
-        self.when_full == DeadLetterOverflowPolicy::Drop || name.kind == DeadLetterKind::Skipped.as_str()
+        self.when_full == DeadLetterOverflowPolicy::Drop || name.is_quiet()
     }
 
     fn is_full(&self, group: &LetterGroupIndex) -> bool {
@@ -179,7 +184,8 @@ impl DeadLetters {
         if is_over { group.letters.keys().nth(first).cloned() } else { None }
     }
 
-    /// Stores a dead letter of `target`, and drops an older one if its group is full.
+    /// Stores a dead letter of `target`, and drops an older one if its group is full. Returns the number in
+    /// the letter's key.
     pub(crate) fn add(
         &mut self,
         target: &Address,
@@ -187,28 +193,72 @@ impl DeadLetters {
         storage: &mut Storage<impl BaseRead>,
         epochs: &mut EpochTracker,
         outputs: &mut OutputQueue,
-    ) {
-        let id = target.id();
-        let function_type = target.function_type().as_str();
+    ) -> u64 {
         let group = target.key_group();
-        let key = Key::DeadLetter { id, function_type, number: storage.next_arrival(group) }.to_vec();
+        let number = storage.next_arrival(group);
         epochs.store_counter(group);
 
+        let name = LetterGroupKey::from_letter(target, dead);
+        self.store(name.clone(), key_of(target, number), dead, storage, epochs);
+        if !name.is_quiet() {
+            let topic = dead.letter.topic().map(|topic| format!("{topic}: ")).unwrap_or_default();
+            let reason = format!("{topic}{}", dead.reason);
+            outputs.event(AlarmKind::DeadLetter, EventText::at(&name.of, target, &reason));
+        }
+
+        self.drop_surplus(&name, storage, epochs, outputs);
+        number
+    }
+
+    /// Gives a dead letter of `target` another kind. It keeps its key, and so its place in a retry. A letter
+    /// that is gone or unreadable stays as it is.
+    pub(crate) fn change_kind(
+        &mut self,
+        target: &Address,
+        number: u64,
+        kind: DeadLetterKind,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut EpochTracker,
+        outputs: &mut OutputQueue,
+    ) {
+        let key = key_of(target, number);
+        let Ok(Some(value)) = storage.read(&key) else { return };
+        let Some(mut dead) = decode_dead_letter(&value) else { return };
+        self.unindex(&LetterGroupKey::from_letter(target, &dead), dead.at_ms, &key);
+
+        dead.kind = kind.as_str().into();
+        let name = LetterGroupKey::from_letter(target, &dead);
+        self.store(name.clone(), key, &dead, storage, epochs);
+        self.drop_surplus(&name, storage, epochs, outputs);
+    }
+
+    fn store(
+        &mut self,
+        name: LetterGroupKey,
+        key: Vec<u8>,
+        dead: &DeadLetter,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut EpochTracker,
+    ) {
         let mut value = Vec::new();
         encode_dead_letter(dead, &mut value);
         epochs.add_dirty(key.len() + value.len());
-        let name = LetterGroupKey::new(function_type, id, &dead.kind);
-        self.index(name.clone(), dead.at_ms, &key, key.len() + value.len());
+        self.index(name, dead.at_ms, &key, key.len() + value.len());
         storage.write(key, Some(value));
+    }
 
-        let topic = dead.letter.topic().map(|topic| format!("{topic}: ")).unwrap_or_default();
-        let reason = format!("{topic}{}", dead.reason);
-        outputs.event(AlarmKind::DeadLetter, EventText::at(&name.of, target, &reason));
-
-        while self.drops(&name)
-            && let Some((at_ms, key)) = self.surplus(&name)
+    /// Drops and counts the dead letters by which a group exceeds its bound.
+    fn drop_surplus(
+        &mut self,
+        name: &LetterGroupKey,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut EpochTracker,
+        outputs: &mut OutputQueue,
+    ) {
+        while self.drops(name)
+            && let Some((at_ms, key)) = self.surplus(name)
         {
-            self.unindex(&name, at_ms, &key);
+            self.unindex(name, at_ms, &key);
             let Some(group) = group_of(&key) else { continue };
 
             let dropped = self.groups.entry(name.clone()).or_default().dropped.entry(group).or_default();
@@ -220,9 +270,12 @@ impl DeadLetters {
             storage.write(key, None);
             storage.write(counter, Some(value));
 
-            let text =
-                format!("{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`");
-            outputs.event(AlarmKind::DeadLettersDropped, text);
+            if !name.is_quiet() {
+                let text = format!(
+                    "{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`"
+                );
+                outputs.event(AlarmKind::DeadLettersDropped, text);
+            }
         }
     }
 
@@ -307,11 +360,19 @@ impl LetterGroupKey {
     fn new(function_type: &str, id: &str, kind: &str) -> Self {
         if function_type == CONNECTOR_TYPE.as_str() {
             Self { of: id.to_owned(), kind: kind.to_owned() }
-        } else if kind == DeadLetterKind::Skipped.as_str() {
+        } else if DeadLetterKind::is_quiet(kind) {
             Self { of: function_type.to_owned(), kind: kind.to_owned() }
         } else {
             Self { of: function_type.to_owned(), kind: String::new() }
         }
+    }
+
+    fn from_letter(target: &Address, dead: &DeadLetter) -> Self {
+        Self::new(target.function_type().as_str(), target.id(), &dead.kind)
+    }
+
+    fn is_quiet(&self) -> bool {
+        DeadLetterKind::is_quiet(&self.kind)
     }
 }
 
@@ -320,6 +381,10 @@ impl fmt::Display for LetterGroupKey {
         f.write_str(&self.of)?;
         if self.kind.is_empty() { Ok(()) } else { write!(f, ", {}", self.kind) }
     }
+}
+
+fn key_of(target: &Address, number: u64) -> Vec<u8> {
+    Key::DeadLetter { id: target.id(), function_type: target.function_type().as_str(), number }.to_vec()
 }
 
 /// Reads the dead letter with this key for `status`. Returns `None` if storage is damaged, which is reported

@@ -4,6 +4,9 @@
 //! each entry expires when it has been unused for [`REMEMBERED_MS`], and the [sweep](super::expiry) deletes
 //! it. Until then, an expired entry still prevents repeats.
 
+mod archive;
+mod message_ids;
+
 use embassy_time::Instant;
 use fogfun_core::connector::RENEWAL_MS;
 use fogfun_core::limits::REMEMBERED_MS;
@@ -11,9 +14,11 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
 
+pub(crate) use self::message_ids::MessageIdCheck;
 use super::storage::Storage;
+use super::{InvocationMonitor, Worker};
 
-/// A stored entry that prevents repeats, such as a list of recent message ids, while it is read and updated.
+/// A stored entry that prevents repeats, such as an announcement, while it is read and updated.
 pub(super) struct DeduplicationEntry {
     key: Vec<u8>,
     data: Vec<u8>,
@@ -39,36 +44,66 @@ impl DeduplicationEntry {
         Ok(is_found)
     }
 
-    /// Adds an id if it is new, and then keeps the newest `count_max`. Returns whether the id is new.
-    ///
-    /// A repeat drops no id, because more repeats may follow than its `count_max` allows for.
-    pub(super) fn insert(&mut self, id: &[u8], count_max: u16) -> bool {
-        let hash = xxhash_rust::xxh3::xxh3_64(id).to_be_bytes();
-        let is_new = self.data.chunks_exact(hash.len()).all(|seen| seen != hash);
-        if is_new {
-            self.data.extend_from_slice(&hash);
-            self.data.drain(..self.data.len().saturating_sub(usize::from(count_max.max(1)) * hash.len()));
-            self.expires_at_ms = None;
-        }
-        is_new
-    }
-
     /// Replaces the data, and returns the old data.
     pub(super) fn replace(&mut self, data: &[u8]) -> Vec<u8> {
         self.expires_at_ms.take_if(|_| self.data != data);
         std::mem::replace(&mut self.data, data.to_vec())
     }
 
-    pub(super) fn expires(&self) -> bool {
+    fn expires(&self) -> bool {
         self.expires_at_ms.is_some()
     }
 
     /// Returns the key and value to write for an entry that is used now; `None` if the stored entry is still
     /// current.
-    pub(super) fn into_write(self, now: Instant) -> Option<(Vec<u8>, Vec<u8>)> {
+    fn into_write(self, now: Instant) -> Option<(Vec<u8>, Vec<u8>)> {
         // Rounded up to a whole renewal period.
         let expiry_ms = (now.as_millis() / RENEWAL_MS + 1) * RENEWAL_MS + REMEMBERED_MS;
         let is_due = self.expires_at_ms.is_none_or(|stored_ms| stored_ms < expiry_ms);
         is_due.then(|| (self.key, encode_remembered(expiry_ms, &self.data)))
     }
 }
+
+impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
+    /// Writes a deduplication entry with a new expiry time, if it has changed or is due for renewal.
+    pub(super) fn remember(&mut self, now: Instant, entry: DeduplicationEntry) {
+        if let Some((key, value)) = entry.into_write(now) {
+            self.write_remembered(now, key, Some(value));
+        }
+    }
+
+    fn write_remembered(&mut self, now: Instant, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.epochs.mark_dirty(now);
+
+        // A frame holds only the last value of a key. If a long list counted whole for each record, a few
+        // records would fill an epoch, and each of those commits would write the list.
+        let bytes = value.as_ref().map_or(0, Vec::len);
+        let replaced_bytes =
+            if bytes > LONG_LIST_BYTES { self.storage.overlay().working_bytes(&key) } else { 0 };
+        self.epochs.add_dirty(key.len() + bytes.saturating_sub(replaced_bytes));
+
+        self.expiry.note_written(usize::from(!self.storage.overlay().shadows(&key)));
+        self.storage.write(key, value);
+    }
+
+    /// Whether the expiry sweep may delete a deduplication entry. An entry without an expiry time is given
+    /// one instead, and an entry whose peer may still resend the record is kept.
+    pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
+        let mut entry = DeduplicationEntry::new(key);
+        if self.lifecycle.is_offline() || !entry.read(&self.storage)? {
+            return Ok(false);
+        }
+        if !entry.expires() {
+            if self.has_spare_room() {
+                self.remember(now, entry);
+            }
+            return Ok(false);
+        }
+        let expects_repeats = matches!(key, Key::Seen { id, .. } if self.connectors.expects_repeats(now, id));
+        Ok(!expects_repeats && !message_ids::is_needed_block(key, &self.storage)?)
+    }
+}
+
+/// A list of message ids above this size counts towards its epoch only by its growth. Chosen: hundreds of
+/// records with a shorter list fit into an epoch anyway.
+const LONG_LIST_BYTES: usize = 4096;

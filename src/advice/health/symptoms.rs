@@ -194,7 +194,7 @@ impl KnownCauses<'_> {
         }
         self.status
             .dead_letters()
-            .any(|group| group.of == name && !group.kind.is_empty() && group.letters > 0)
+            .any(|group| group.of == name && !group.kind.is_empty() && !group.is_quiet() && group.letters > 0)
             || recent_failures(self.status, self.clock).any(|failed| failed.asked == name)
             || self.concern_connector(name)
     }

@@ -11,6 +11,8 @@ catalogue! {
         NotJson = "not-json",
         NotNumber = "not-number",
         Id = "id",
+        Reused = "reused",
+        ReusedQuiet = "reused-quiet",
         TooLong = "too-long",
         TooLarge = "too-large",
         Topic = "topic",
@@ -23,5 +25,16 @@ catalogue! {
         NotPublishable = "not-publishable",
         NoSession = "no-session",
         Other = "other",
+    }
+}
+
+impl DeadLetterKind {
+    /// Whether the dead letters with this keyword are *quiet*: records that are probably ordinary traffic,
+    /// and that the node keeps in case they are not.
+    ///
+    /// Quiet letters raise no alarm, are not logged or counted among the dead letters, and never close the
+    /// intake. Only their reason or their key selects them.
+    pub fn is_quiet(keyword: &str) -> bool {
+        Self::Skipped == keyword || Self::ReusedQuiet == keyword
     }
 }

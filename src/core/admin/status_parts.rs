@@ -206,6 +206,12 @@ pub struct DeadLetterSummary {
     pub newest: Option<NewestDeadLetter>,
 }
 
+impl DeadLetterSummary {
+    pub fn is_quiet(&self) -> bool {
+        super::DeadLetterKind::is_quiet(&self.kind)
+    }
+}
+
 /// The newest dead letter of a group, which shows why the group grows.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]

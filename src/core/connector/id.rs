@@ -3,7 +3,13 @@
 //! A JSON number can be an id only if it is an exact integer. Otherwise two different numbers could yield the
 //! same text.
 
+mod entry;
+mod recent;
+
+pub use entry::{IdEntry, IdMatch, RecordHashes};
+pub use recent::{ArchiveChange, BATCH_ENTRIES, REUSES_ALARMING, RecentIds};
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::format::{DecodeError, not_json};
 use crate::limits::{ID_BYTES_MAX, MESSAGE_ID_BYTES_MAX, SCOPE_BYTES_MAX};
@@ -34,7 +40,7 @@ pub struct MessageIdSource {
     /// Where a record's message id is found: in a property, or at a JSON pointer.
     pub source: IdSource,
     pub scope: IdScope,
-    /// How many message ids are remembered per scope.
+    /// How many message ids are remembered per scope at least.
     pub remembered: u16,
 }
 
@@ -55,8 +61,18 @@ pub struct DeduplicationKey {
     /// The id is unique within this scope.
     pub scope: Vec<u8>,
     pub id: Vec<u8>,
-    /// How many recent message ids are remembered per scope, to detect duplicates.
+    /// Tells a repeat from another record with the same id.
+    pub payload_hash: u64,
+    /// How many recent message ids the scope remembers at least.
     pub remembered: u16,
+}
+
+impl DeduplicationKey {
+    /// The reason of the dead letter of a record whose id is known with another payload.
+    pub fn reuse_reason(&self) -> String {
+        let id = String::from_utf8_lossy(&self.id);
+        format!("the message id `{}` is reused with another payload", id.escape_debug())
+    }
 }
 
 /// The parts of a record that may hold an id.
@@ -97,7 +113,13 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
             other => other,
         })?;
         let id = bounded("the message id", id, MESSAGE_ID_BYTES_MAX)?;
-        Ok(DeduplicationKey { scope, id: id.as_bytes().to_vec(), remembered: source.remembered })
+        let payload_hash = xxh3_64(self.record.payload());
+        Ok(DeduplicationKey {
+            scope,
+            id: id.as_bytes().to_vec(),
+            payload_hash,
+            remembered: source.remembered,
+        })
     }
 
     fn find(&mut self, source: &IdSource) -> Result<SmolStr, DecodeError> {

@@ -242,6 +242,8 @@ pub enum OfferOutcome {
     Accepted,
     /// The record is a duplicate: its message id (`DeduplicationKey`) was seen before.
     Repeated,
+    /// The record was refused, because its message id was seen before with another payload.
+    Reused,
     /// The record was refused for this reason. A retry may succeed.
     Refused(String),
 }

@@ -65,8 +65,8 @@ pub const MESSAGE_ID_BYTES_MAX: usize = 128;
 /// Longest scope within which message ids are unique (a topic or a captured topic level), in bytes. The scope
 /// is part of an LMDB key.
 pub const SCOPE_BYTES_MAX: usize = 256;
-/// The most message ids that an ingress remembers per scope, such as a topic, to detect duplicates. Each id
-/// adds 8 bytes to what is written for every record of that scope.
+/// The most message ids that a module can ask an ingress to remember per scope, such as a topic. Each id adds
+/// 8 bytes to what is written for every slow record of that scope.
 pub const MESSAGE_IDS_REMEMBERED_MAX: u16 = 1_024;
 /// How long message ids, idempotency keys and Home Assistant announcements are stored after the last record
 /// that used them, in milliseconds. Chosen: 30 days, about four times the default session expiry.

@@ -71,14 +71,22 @@ pub(super) fn record(
 }
 
 /// Returns the messages for the entries to which a record is new, and remembers its message ids.
-pub(super) fn without_repeats(routed: Vec<RoutedRecord>, seen: &mut SeenMessageIds) -> Vec<Message> {
+pub(super) fn without_repeats(
+    routed: Vec<RoutedRecord>,
+    now_ms: u64,
+    seen: &mut SeenMessageIds,
+) -> Result<Vec<Message>> {
     let mut messages = Vec::new();
     for record in routed {
-        if record.repeat_key.is_none_or(|key| seen.insert(key)) {
+        let is_new = match &record.repeat_key {
+            Some(key) => seen.insert(now_ms, key)?,
+            None => true,
+        };
+        if is_new {
             messages.extend(record.messages);
         }
     }
-    messages
+    Ok(messages)
 }
 
 pub(super) fn request(application: &Application, path: &str, json: &str) -> Result<Message> {

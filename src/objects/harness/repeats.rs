@@ -1,24 +1,51 @@
 //! Recognises the repeats of a record for the methods with `message_id`, as a node does.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use fogfun_core::connector::id::DeduplicationKey;
+use fogfun_core::connector::id::{
+    ArchiveChange, DeduplicationKey, IdEntry, IdMatch, RecentIds, RecordHashes,
+};
 
-/// The most recent message ids of each scope, the oldest first.
+use crate::Result;
+
 #[derive(Default)]
-pub(super) struct SeenMessageIds(BTreeMap<Vec<u8>, VecDeque<Vec<u8>>>);
+pub(super) struct SeenMessageIds(BTreeMap<Vec<u8>, ScopeIds>);
+
+#[derive(Default)]
+struct ScopeIds {
+    list: RecentIds,
+    /// The ids of bursts by [`IdEntry::first_byte`], so that a long test searches only a part of them.
+    archive: BTreeMap<u8, Vec<IdEntry>>,
+}
 
 impl SeenMessageIds {
-    /// Remembers a message id, and returns whether it is new.
-    pub(super) fn insert(&mut self, key: DeduplicationKey) -> bool {
-        let recent = self.0.entry(key.scope).or_default();
-        if recent.contains(&key.id) {
-            return false;
+    /// Remembers a record, and returns whether its message id is new.
+    ///
+    /// # Errors
+    /// If a node would raise an alarm, because many records in a row have reused an id.
+    pub(super) fn insert(&mut self, now_ms: u64, key: &DeduplicationKey) -> Result<bool> {
+        let ScopeIds { list, archive } = self.0.entry(key.scope.clone()).or_default();
+        let record = RecordHashes::new(key);
+        let archived = archive.get(&record.entry().first_byte()).into_iter().flatten().copied();
+        let found = list.search(record).max(record.search(archived));
+
+        match list.insert(now_ms, record, found, key.remembered) {
+            ArchiveChange::None => {}
+            ArchiveChange::Add(batch) => {
+                for entry in batch {
+                    archive.entry(entry.first_byte()).or_default().push(entry);
+                }
+            }
+            ArchiveChange::Delete => archive.clear(),
         }
-        recent.push_back(key.id);
-        if recent.len() > usize::from(key.remembered) {
-            recent.pop_front();
+
+        if found == IdMatch::Reused {
+            if list.is_next_reuse_alarming() {
+                return Err(format!("{}: give each record an id of its own", key.reuse_reason()).into());
+            }
+            // The harness keeps no dead letters, so any number serves.
+            list.count_reuse(0);
         }
-        true
+        Ok(found == IdMatch::New)
     }
 }

@@ -79,6 +79,7 @@ impl Simulation {
             OfferOutcome::Accepted | OfferOutcome::Repeated | OfferOutcome::Refused(_) => {
                 self.post_again(number)
             }
+            OfferOutcome::Reused => unreachable!("a client repeats its record unchanged"),
         }
     }
 

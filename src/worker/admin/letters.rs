@@ -1,9 +1,19 @@
 //! Lists, finds and groups a worker's dead letters.
+//!
+//! A retry would do harm with some kinds, so only a narrow filter selects them. Their own key always does.
+//!
+//! | kind | is listed | is counted, retried and dropped |
+//! |---|---|---|
+//! | `skipped` | by a reason | by a reason |
+//! | `reused` | always | by its kind as the reason, or by its group |
+//! | `reused-quiet` | by a reason | by its kind as the reason, but never retried that way |
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use fogfun_core::admin::{AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup};
+use fogfun_core::admin::{
+    AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup, DeadLetterKind,
+};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, KeyKind, group_of, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
@@ -34,7 +44,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
     ) -> Result<AdminReply, TaskError> {
         let mut found = Vec::<DeadLetterEntry>::new();
         let mut is_cut = false;
-        self.visit(letters, after, &mut |key, address, dead| {
+        self.visit(letters, SelectionPurpose::Show, after, &mut |key, address, dead| {
             is_cut = found.len() >= entries_max;
             if is_cut {
                 return ControlFlow::Break(());
@@ -49,16 +59,28 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
     /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
     pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, TaskError> {
         let mut found = Vec::new();
-        self.visit(letters, &[], &mut |key, _, _| {
+        self.visit(letters, SelectionPurpose::Change, &[], &mut |key, _, _| {
             found.push(key.to_vec());
             ControlFlow::Continue(())
         })?;
         Ok(found)
     }
 
+    /// The keys of the dead letters to retry, in the order of [`find`](Self::find).
+    pub(super) fn find_for_retry(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, TaskError> {
+        if letters.reason.as_deref() == Some(DeadLetterKind::ReusedQuiet.as_str()) {
+            return Err(TaskError::refused(
+                "these records are probably repeats, which would count twice. To retry one that is not, pass \
+                 only its key from `fogfun dlq list --reason reused-quiet`",
+            ));
+        }
+        self.find(letters)
+    }
+
     pub(super) fn group(&self) -> Result<AdminReply, TaskError> {
         let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
-        self.visit(&DeadLetterFilter::default(), &[], &mut |_, [function_type, id], dead| {
+        let all = DeadLetterFilter::default();
+        self.visit(&all, SelectionPurpose::Show, &[], &mut |_, [function_type, id], dead| {
             let number = cause_of(self.application, function_type, id, &dead);
             let topic = dead.letter.topic();
             let letter = DeadLetterGroup {
@@ -88,6 +110,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
     fn visit(
         &self,
         letters: &DeadLetterFilter,
+        purpose: SelectionPurpose,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], [&str; 2], DeadLetter) -> ControlFlow<()>,
     ) -> Result<(), TaskError> {
@@ -100,6 +123,7 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
                 if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key)
                     && wanted.has_key(key, function_type, id)
                     && let Some(dead) = decode_dead_letter(value)
+                    && wanted.is_narrow_enough(&dead.kind, purpose)
                     && wanted.has_cause(self.application, function_type, id, &dead)
                 {
                     flow = visit(key, [function_type, id], dead);
@@ -118,6 +142,13 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         let value = self.storage.read(key)?;
         Ok(value.and_then(|value| decode_dead_letter(&value)))
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SelectionPurpose {
+    Show,
+    /// A retry or a drop, or the count that precedes either.
+    Change,
 }
 
 /// A parsed filter for dead letters. `None` matches everything.
@@ -158,6 +189,21 @@ impl<'a> ParsedLetterFilter<'a> {
         self.key.as_deref().is_none_or(|wanted| wanted == bytes)
             && self.function_type.is_none_or(|wanted| wanted == function_type)
             && self.id.is_none_or(|wanted| wanted == id)
+    }
+
+    /// Whether the filter may select a dead letter of this kind: see the module's table.
+    fn is_narrow_enough(&self, kind: &str, purpose: SelectionPurpose) -> bool {
+        if self.key.is_some() {
+            return true;
+        }
+        let is_named = self.reason == Some(kind);
+        match (DeadLetterKind::from_keyword(kind), purpose) {
+            (Some(DeadLetterKind::Reused), SelectionPurpose::Change) => {
+                is_named || self.letter_group.is_some()
+            }
+            (Some(DeadLetterKind::ReusedQuiet), SelectionPurpose::Change) => is_named,
+            _ => self.reason.is_some() || !DeadLetterKind::is_quiet(kind),
+        }
     }
 
     fn has_cause(&self, application: &dyn Wiring, function_type: &str, id: &str, dead: &DeadLetter) -> bool {

@@ -1,20 +1,22 @@
 //! The worker as a connector's [`WorkerApi`], and the path of a record from there to the mailboxes of its
 //! targets.
 //!
-//! A record whose deduplication key was seen before is counted, and not routed. An *accepted* record that
-//! cannot be decoded or routed becomes a dead letter of its ingress, and is acknowledged at the commit like
-//! any other. An *offered* record, whose sender waits for the outcome, is refused instead.
+//! A repeat of a record with a deduplication key is counted, and not routed. An *accepted* record that cannot
+//! be decoded or routed, or that reuses a message id, becomes a dead letter of its ingress, and is
+//! acknowledged at the commit like any other. An *offered* record, whose sender waits for the outcome, is
+//! refused instead.
 //!
 //! Undecoded records, and messages for programs, are stamped with their arrival time, which a retry keeps.
 
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::questions::QuestionEnd;
 use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::connector::flink_move::MoveQuery;
-use fogfun_core::connector::id::DeduplicationKey;
+use fogfun_core::connector::id::IdMatch;
 use fogfun_core::connector::io::{ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
 use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::connector::{
@@ -39,7 +41,7 @@ use fogfun_core::value::{Address, TypedValue};
 use super::flink_move::relayed;
 use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
-use crate::deduplication::DeduplicationEntry;
+use crate::deduplication::{DeduplicationEntry, MessageIdCheck};
 use crate::io::{
     Broadcast, ConnectorIndex, ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest, WorkerOutput,
 };
@@ -67,8 +69,23 @@ pub(super) enum RecordOrigin {
     Retry {
         time_ms: Option<u64>,
     },
+    /// The operator retries a record that has reused a message id, and so says that it is a new record.
+    RetryAsNew {
+        time_ms: Option<u64>,
+    },
     /// The operator is turning a failing result into a dead letter with `dlq add`.
     SetAside,
+}
+
+/// What became of a record that could be routed.
+enum RouteOutcome {
+    Sent,
+    Repeated,
+    /// The record was not sent, because its message id is known with another payload.
+    Reused {
+        check: Box<MessageIdCheck>,
+        reason: String,
+    },
 }
 
 impl RecordOrigin {
@@ -76,7 +93,9 @@ impl RecordOrigin {
     fn time_ms(self, monitor: &impl InvocationMonitor) -> Option<u64> {
         match self {
             Self::Peer | Self::SetAside => monitor.wall_ms(),
-            Self::Backlog { time_ms } | Self::Retry { time_ms } => time_ms.or_else(|| monitor.wall_ms()),
+            Self::Backlog { time_ms } | Self::Retry { time_ms } | Self::RetryAsNew { time_ms } => {
+                time_ms.or_else(|| monitor.wall_ms())
+            }
         }
     }
 }
@@ -100,8 +119,12 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         let now = self.now;
         let index = self.index;
         let via = self.via;
+        let is_declared_new = matches!(via, RecordOrigin::RetryAsNew { .. });
         let stamped = |monitor: &N| {
             let mut envelope = undecoded();
+            if is_declared_new {
+                mark_reused(&mut envelope);
+            }
             if let Some(time_ms) = via.time_ms(monitor) {
                 Headers::stamp(&mut envelope.headers, time_ms);
             }
@@ -110,12 +133,14 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
 
         match via {
             RecordOrigin::Peer => worker.connectors.slots[index].count_record(now, &mut worker.outputs),
-            RecordOrigin::Retry { .. } => worker.outputs.count(Counter::RecordsIn),
+            RecordOrigin::Retry { .. } | RecordOrigin::RetryAsNew { .. } => {
+                worker.outputs.count(Counter::RecordsIn);
+            }
             RecordOrigin::Backlog { .. } | RecordOrigin::SetAside => {}
         }
         worker.epochs.mark_deferrable(now);
 
-        let record = match record {
+        let mut record = match record {
             Ok(record) => record,
             Err(UndecodableReason::Ignored(kind)) => {
                 if let Some(reason) = why_ignored(kind)
@@ -136,6 +161,11 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
             }
         };
 
+        // The scope has remembered this payload, so the check would take the record for its own repeat.
+        if is_declared_new {
+            record.repeat_key = None;
+        }
+
         // A record with a deduplication key waits in the backlog if damage to its key group prevents the
         // lookup, or if earlier records wait there.
         let slot = &worker.connectors.slots[index];
@@ -144,8 +174,11 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         let is_behind_others = !matches!(via, RecordOrigin::Backlog { .. }) && !slot.backlog.is_empty();
         if !has_key || !is_behind_others && worker.storage.check_sound(group) {
             match worker.route(now, index, via, record) {
-                Ok(OfferOutcome::Accepted) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
-                Ok(_) => return,
+                Ok(RouteOutcome::Sent) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
+                Ok(RouteOutcome::Repeated) => return,
+                Ok(RouteOutcome::Reused { check, reason }) => {
+                    return worker.refuse_reused(now, index, stamped(&worker.monitor), reason, *check);
+                }
                 Err(_) if has_key && !worker.storage.check_sound(group) => {}
                 Err(reason) => {
                     return worker.refuse(
@@ -171,9 +204,13 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         // senders do so at a time.
         let is_open = worker.account.is_intake_open() && !worker.connectors.phase().closes_ingresses();
         let taken = if is_open && !worker.lifecycle.is_stopping() {
-            worker
-                .route(self.now, self.index, self.via, record)
-                .unwrap_or_else(|reason| OfferOutcome::Refused(reason.text))
+            match worker.route(self.now, self.index, self.via, record) {
+                Ok(RouteOutcome::Sent) => OfferOutcome::Accepted,
+                Ok(RouteOutcome::Repeated) => OfferOutcome::Repeated,
+                // The payload is not remembered, so that the sender's next attempt is refused too.
+                Ok(RouteOutcome::Reused { .. }) => OfferOutcome::Reused,
+                Err(reason) => OfferOutcome::Refused(reason.text),
+            }
         } else {
             OfferOutcome::Refused("the node is not accepting records right now".to_owned())
         };
@@ -182,7 +219,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 worker.epochs.mark_dirty(self.now);
                 worker.connectors.slots[self.index].count_record(self.now, &mut worker.outputs);
             }
-            OfferOutcome::Refused(_) => worker.outputs.count(Counter::RecordsRefused),
+            OfferOutcome::Refused(_) | OfferOutcome::Reused => worker.outputs.count(Counter::RecordsRefused),
             OfferOutcome::Repeated => {}
         }
         taken
@@ -391,8 +428,8 @@ impl<B: BaseRead, N: InvocationMonitor> GatewayApi for ConnectorContext<'_, B, N
 }
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
-    /// Sends a record to all its targets or to none, unless it is a duplicate. Its deduplication key is
-    /// remembered only if it is sent.
+    /// Sends a record to all its targets or to none, unless its message id is known. A new id is remembered
+    /// only if the record is sent.
     #[inline]
     fn route(
         &mut self,
@@ -400,7 +437,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: ConnectorIndex,
         via: RecordOrigin,
         mut record: DecodedRecord<'_>,
-    ) -> Result<OfferOutcome, DeadLetterReason> {
+    ) -> Result<RouteOutcome, DeadLetterReason> {
         let sizes = self.config.limits.sizes;
         if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
             return Err(DeadLetterReason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
@@ -413,27 +450,30 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let from = slot.home.as_ref().map_or_else(|| KeyGroup::from_id(id), |home| home.key_group);
         let flow = slot.flow;
 
-        let mut seen = None;
-        if let Some(DeduplicationKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
-            let id = slot.home.as_ref().map_or(id, |home| home.address.id());
-            let mut entry = DeduplicationEntry::new(&Key::Seen { id, scope: &scope });
-            entry
-                .read(&self.storage)
+        let mut new_id = None;
+        if let Some(key) = record.repeat_key.take() {
+            let owner = slot.home.as_ref().map_or(id, |home| home.address.id());
+            let check = MessageIdCheck::new(now, owner, &key, self.connectors.features, &self.storage)
                 .map_err(|error| DeadLetterReason::new(DeadLetterKind::Storage, error))?;
-            if !entry.insert(&message_id, remembered) {
-                self.remember(now, entry);
-                self.outputs.count(Counter::RecordsRepeated);
-                self.journal.note_repeat(now, record, &self.monitor);
-                return Ok(OfferOutcome::Repeated);
+            match check.found() {
+                IdMatch::New => new_id = Some(check),
+                IdMatch::Reused => {
+                    return Ok(RouteOutcome::Reused { check: Box::new(check), reason: key.reuse_reason() });
+                }
+                IdMatch::Repeat => {
+                    self.remember_message_id(now, check);
+                    self.outputs.count(Counter::RecordsRepeated);
+                    self.journal.note_repeat(now, record, &self.monitor);
+                    return Ok(RouteOutcome::Repeated);
+                }
             }
-            seen = Some(entry);
         }
 
         // Find all targets first, so that a record whose routing fails is neither sent nor remembered.
         let mut messages = std::mem::take(&mut self.connectors.routed);
         self.connectors.slots[index].address(record, &*self.config.application, sizes, &mut messages)?;
-        if let Some(entry) = seen {
-            self.remember(now, entry);
+        if let Some(check) = new_id {
+            self.remember_message_id(now, check);
         }
 
         for mut message in messages.drain(..) {
@@ -458,7 +498,28 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         messages.shrink_to(ROUTED_KEPT);
         self.connectors.routed = messages;
-        Ok(OfferOutcome::Accepted)
+        Ok(RouteOutcome::Sent)
+    }
+
+    /// Makes a dead letter of a record whose message id is known with another payload.
+    fn refuse_reused(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        mut undecoded: Envelope,
+        reason: String,
+        check: MessageIdCheck,
+    ) {
+        if self.journal.needs_entry(now) {
+            self.note_refusal(now, index, &undecoded, RecordRefusal::Unrouted, &reason);
+        }
+        let slot = &mut self.connectors.slots[index];
+        if !check.is_reuse_quiet() {
+            slot.outcomes.refuse(now, 1, &reason);
+        }
+        let ingress = slot.home().address.clone();
+        mark_reused(&mut undecoded);
+        self.keep_reused(now, &ingress, undecoded, reason, check);
     }
 
     /// Makes a dead letter of a record that no function will get.
@@ -474,6 +535,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.note_refusal(now, index, &undecoded, refusal, &reason.text);
         }
         self.dead_letter_for(now, index, undecoded, reason);
+    }
+
+    /// Retries a dead letter of an ingress or egress. A record that has reused a message id counts as new.
+    pub(crate) fn retry_connector_letter(&mut self, now: Instant, target: &Address, letter: Envelope) {
+        let is_reused = letter.headers.as_ref().is_some_and(|headers| headers.bytes(REUSED).is_some());
+        if is_reused && let Some(index) = self.connectors.find_ingress(target.id(), &letter) {
+            self.pass_to_ingress(now, index, RecordOrigin::RetryAsNew { time_ms: letter.time_ms() }, &letter);
+        } else {
+            self.retry_record(now, target, letter);
+        }
     }
 
     /// Records a refusal in the journal. A record without a recognisable address is recorded under the
@@ -512,37 +583,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
         self.epochs.store_counter(group);
         self.storage.next_arrival(group)
-    }
-
-    /// Writes a deduplication entry with a new expiry time, if it has changed or is due for renewal.
-    fn remember(&mut self, now: Instant, entry: DeduplicationEntry) {
-        let Some((key, value)) = entry.into_write(now) else { return };
-        self.epochs.mark_dirty(now);
-
-        // A frame holds only the last value of a key. If a long list counted whole for each record of a
-        // backlog, a few records would fill an epoch, and each of those commits would write the list.
-        let is_long = value.len() > LONG_LIST_BYTES;
-        let replaced_bytes = if is_long { self.storage.overlay().working_bytes(&key) } else { 0 };
-        self.epochs.add_dirty(key.len() + value.len().saturating_sub(replaced_bytes));
-
-        self.expiry.note_written(usize::from(!self.storage.overlay().shadows(&key)));
-        self.storage.write(key, Some(value));
-    }
-
-    /// Whether the expiry sweep may delete a deduplication entry. An entry without an expiry time is given
-    /// one instead, and an entry whose peer may still resend the record is kept.
-    pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
-        let mut entry = DeduplicationEntry::new(key);
-        if self.lifecycle.is_offline() || !entry.read(&self.storage)? {
-            return Ok(false);
-        }
-        if !entry.expires() {
-            if self.has_spare_room() {
-                self.remember(now, entry);
-            }
-            return Ok(false);
-        }
-        Ok(!matches!(key, Key::Seen { id, .. } if self.connectors.expects_repeats(now, id)))
     }
 }
 
@@ -613,6 +653,10 @@ impl Connectors {
     }
 }
 
+fn mark_reused(undecoded: &mut Envelope) {
+    Arc::make_mut(undecoded.headers.get_or_insert_default()).push(REUSED, b"true".as_slice());
+}
+
 /// The reason to record in the journal for an ignored record; `None` if the record was never meant for the
 /// application.
 fn why_ignored(kind: Counter) -> Option<&'static str> {
@@ -623,13 +667,13 @@ fn why_ignored(kind: Counter) -> Option<&'static str> {
     }
 }
 
+/// The header of a dead letter whose record has reused a message id. It stays if a retry fails for another
+/// reason.
+const REUSED: &str = "reused";
+
 /// The approximate bytes that accepting a record adds to the epoch's frame: a key that marks it as accepted
 /// is written, and deleted when the handshake with the peer ends.
 const ACCEPTED_BYTES: usize = 128;
 /// The capacity to which the reused buffer `routed` shrinks after each record, because the memory account
 /// does not count that buffer.
 const ROUTED_KEPT: usize = 16;
-
-/// A list of message ids above this size counts towards its epoch only by its growth. Chosen: hundreds of
-/// records with a shorter list fit into an epoch anyway.
-const LONG_LIST_BYTES: usize = 4096;

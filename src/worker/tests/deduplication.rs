@@ -1,9 +1,12 @@
-//! The expiry of idempotency keys, message ids and announcements.
+//! The expiry of idempotency keys, message ids and announcements, and the reuse of a key.
+
+mod message_ids;
 
 use std::time::Duration;
 
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::state::key::Key;
+use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_http::connector::{CommitNotice, PostedRecord};
 
 use super::bench::*;
@@ -17,14 +20,23 @@ fn bench() -> Bench {
 
 /// Posts a record, and returns whether it was taken for a repeat.
 fn post(bench: &mut Bench, id: &str, key: &str) -> bool {
+    outcome_of(bench, keyed(id, key)) == OfferOutcome::Repeated
+}
+
+fn keyed(id: &str, key: &str) -> PostedRecord {
     let target = address("test/a", id);
     let idempotency = Some((key.into(), 32));
-    bench.take(PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None });
+    PostedRecord { target, value: "1".into(), headers: None, idempotency, reply_to: None }
+}
+
+fn outcome_of(bench: &mut Bench, record: PostedRecord) -> OfferOutcome {
+    bench.take(record);
     bench.live();
     let [ShellRequest::DriverMessage { message, .. }] = &bench.heard_over_http()[..] else {
         panic!("no answer")
     };
-    matches!(message.get(), Some(CommitNotice::Taken { taken: OfferOutcome::Repeated, .. }))
+    let Some(CommitNotice::Taken { taken, .. }) = message.get() else { panic!("no outcome") };
+    taken.clone()
 }
 
 /// Lets days pass and the sweep finish. Returns the numbers of stored scopes and announcements.
@@ -52,6 +64,25 @@ fn keys_and_announcements_end_a_month_after_their_last_use() {
     assert!(post(&mut bench, "19", "first") && !post(&mut bench, "2", "first"));
     bench.restart(3);
     assert_eq!(after_days(&mut bench, 31), (0, 0));
+}
+
+#[test]
+fn a_key_with_another_body_or_method_is_refused_each_time() {
+    let mut bench = bench();
+    let mut offer = |body: &str, method: &str, trace: &str| {
+        let mut headers = Headers::new();
+        headers.push(METHOD, method.as_bytes());
+        headers.push("header.traceparent", trace.as_bytes());
+        let record = PostedRecord { value: body.into(), headers: Some(headers.into()), ..keyed("x", "key") };
+        outcome_of(&mut bench, record)
+    };
+    assert_eq!(offer("1", "add", "a"), OfferOutcome::Accepted);
+    for _ in 0..2 {
+        assert_eq!(offer("2", "add", "a"), OfferOutcome::Reused);
+        assert_eq!(offer("1", "take", "a"), OfferOutcome::Reused);
+    }
+    assert_eq!(offer("1", "add", "b"), OfferOutcome::Repeated);
+    assert!(bench.status(0).dead_letter_piles.is_empty());
 }
 
 #[test]

@@ -289,6 +289,7 @@ fn a_method_keeps_only_its_last_32_ids_once_the_broker_has_confirmed_the_others(
     let mut shop = ShopAtBroker::new();
     assert_eq!(shop.sell(0..200), 200);
     for message_id in 200..300 {
+        shop.site.wait(Duration::from_secs(1));
         assert_eq!(shop.sell(message_id..message_id + 1), 1);
     }
     assert_eq!(shop.sell(268..269), 0);

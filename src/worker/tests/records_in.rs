@@ -53,7 +53,7 @@ fn an_empty_number_or_json_is_counted_and_makes_no_dead_letter() {
 fn a_record_with_qos_0_is_never_taken_for_a_repeat() {
     let (mut bench, ear) = listening();
     for (qos, payload) in
-        [(Qos::AtLeastOnce, "1"), (Qos::AtLeastOnce, "2"), (Qos::AtMostOnce, "3"), (Qos::AtMostOnce, "4")]
+        [(Qos::AtLeastOnce, "1"), (Qos::AtLeastOnce, "1"), (Qos::AtMostOnce, "3"), (Qos::AtMostOnce, "4")]
     {
         receive(&mut bench, "stamped/a", qos, payload);
     }

@@ -1,6 +1,10 @@
 //! A method with `message_id` gets no repeat of a record. Python's `test_repeats.py` has the same cases.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use fogfun::Module;
+use fogfun::objects::Harness;
 use fogfun::objects::prelude::*;
 use serde::Deserialize;
 
@@ -61,6 +65,45 @@ fn the_repeat_of_a_record_beyond_those_remembered_counts_again() -> Result {
     let [one, two, three] = [1, 2, 3].map(|n| format!(r#"{{"meta": {{"n": {n}}}}}"#));
     assert_eq!(calls("nested/a", &[&one, &two, &one, &two])?, 2);
     assert_eq!(calls("nested/a", &[&one, &two, &three, &one])?, 4);
+    Ok(())
+}
+
+/// Publishes a sale for each message id, each after a pause. Returns how many of them count.
+fn sell(harness: &mut Harness, cents: u32, ids: Range<u32>, pause: Duration) -> Result<u32> {
+    let before = harness.object::<Till>("a")?.cents;
+    for id in ids {
+        harness.advance(pause)?;
+        harness.publish("till/a", format!(r#"{{"uuid": {id}, "cents": {cents}}}"#))?;
+    }
+    Ok((harness.object::<Till>("a")?.cents - before) / cents)
+}
+
+#[test]
+fn a_resent_queue_counts_once_until_slow_records_follow_it() -> Result {
+    let mut harness = harness::<Till>();
+    let fast = Duration::from_millis(20);
+    assert_eq!(sell(&mut harness, 1, 0..100, fast)?, 100);
+    assert_eq!(sell(&mut harness, 1, 100..120, Duration::from_secs(1))?, 20);
+    assert_eq!(sell(&mut harness, 1, 0..120, fast)?, 0);
+
+    assert_eq!(sell(&mut harness, 1, 120..190, Duration::from_secs(1))?, 70);
+    assert_eq!(sell(&mut harness, 1, 158..190, Duration::from_secs(1))?, 0);
+    assert_eq!(sell(&mut harness, 1, 157..158, Duration::from_secs(1))?, 1);
+    assert_eq!(sell(&mut harness, 1, 0..1, Duration::from_secs(1))?, 1);
+    Ok(())
+}
+
+#[test]
+fn a_reused_id_does_not_count_and_the_tenth_in_a_row_fails() -> Result {
+    let mut harness = harness::<Till>();
+    let pause = Duration::from_secs(1);
+    sell(&mut harness, 1, 0..20, pause)?;
+    assert_eq!(sell(&mut harness, 2, 11..21, pause)?, 1);
+    for _ in 0..2 {
+        assert_eq!(sell(&mut harness, 2, 0..9, pause)?, 0);
+    }
+    let reason = failure(sell(&mut harness, 2, 9..10, pause));
+    assert_says(&reason, "the message id `9` is reused with another payload");
     Ok(())
 }
 

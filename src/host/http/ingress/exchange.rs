@@ -153,6 +153,11 @@ async fn take(
             counters.repeated += 1;
             Ok(answer::repeated())
         }
+        Answer::Taken(OfferOutcome::Reused) => {
+            let text = "this `idempotency-key` was used before with another body or method: repeat a request \
+                unchanged, and give each new request a new key";
+            Err(ErrorResponse::new(StatusCode::UNPROCESSABLE_ENTITY, text))
+        }
         Answer::Taken(OfferOutcome::Refused(text)) => {
             Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text))
         }

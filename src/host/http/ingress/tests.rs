@@ -200,6 +200,16 @@ fn repeats_and_refusals_are_reported() {
 }
 
 #[test]
+fn a_reused_key_gets_422() {
+    let mut rig = Rig::new(LONG_TIMEOUTS);
+    let mut client = rig.client(0, post(PATH, &format!("{TEXT}idempotency-key: k\r\n"), ""));
+    let (request, _) = rig.next_taken();
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Reused);
+    rig.hears(&mut client, "422 Unprocessable Entity");
+    rig.hears(&mut client, "give each new request a new key");
+}
+
+#[test]
 fn a_waiting_client_gets_the_reply() {
     let mut rig = Rig::new(LONG_TIMEOUTS);
     for reply_first in [false, true] {

@@ -124,7 +124,9 @@ async fn serve(
         Route::SortedIds(query) => shared.sorted_ids(&query).await?,
         Route::DeadLetters => {
             let mut groups = shared.answered(AdminRequest::DeadLetterGroups).await?;
-            let dropped: u64 = shared.status().await?.dead_letters().map(|group| group.dropped).sum();
+            let status = shared.status().await?;
+            let ordinary = status.dead_letters().filter(|group| !group.is_quiet());
+            let dropped: u64 = ordinary.map(|group| group.dropped).sum();
             groups["dropped"] = dropped.into();
             groups
         }

@@ -136,8 +136,8 @@ class Harness:
         record = Incoming(topic, payload, key, retained, self._is_catching_up, properties)
         total = Effects()
         for function, id, captures, method, value, message_id in route(self._module, record, broker):
-            if message_id and not self._seen.insert(message_id):
-                total.skipped.append(f"{topic}: {function} has had the message id `{message_id.id}` already")
+            if message_id and (reason := self._seen.insert(self._unix_ms(), message_id)):
+                total.skipped.append(f"{topic}: {function} {reason}")
                 continue
             headers = encode_headers([("method", method)] if method else [])
             headers += self._headers(topic, captures, time, retained, properties)

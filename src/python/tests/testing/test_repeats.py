@@ -39,6 +39,15 @@ def calls(topic: str, *payloads: Any) -> Any:
     return harness.state("shop/till", "a", "calls")
 
 
+def sell(harness: Harness, cents: int, ids: range, pause: float) -> int:
+    """Publishes a sale for each message id, each after a pause in seconds. Returns how many of them count."""
+    counted = 0
+    for id in ids:
+        harness.advance(pause)
+        counted += not harness.publish("till/a", {"uuid": id, "cents": cents}).skipped
+    return counted
+
+
 class Repeats(unittest.TestCase):
     def test_only_the_method_with_a_message_id_gets_no_repeat(self) -> None:
         harness = Harness(load(TILL))
@@ -50,6 +59,29 @@ class Repeats(unittest.TestCase):
         one, two, three = ({"meta": {"n": n}} for n in (1, 2, 3))
         self.assertEqual(calls("nested/a", one, two, one, two), 2)
         self.assertEqual(calls("nested/a", one, two, three, one), 4)
+
+    def test_a_resent_queue_counts_once_until_slow_records_follow_it(self) -> None:
+        harness = Harness(load(TILL))
+        self.assertEqual(sell(harness, 1, range(100), 0.02), 100)
+        self.assertEqual(sell(harness, 1, range(100, 120), 1), 20)
+        self.assertEqual(sell(harness, 1, range(120), 0.02), 0)
+
+        self.assertEqual(sell(harness, 1, range(120, 190), 1), 70)
+        self.assertEqual(sell(harness, 1, range(158, 190), 1), 0)
+        self.assertEqual(sell(harness, 1, range(157, 158), 1), 1)
+        self.assertEqual(sell(harness, 1, range(1), 1), 1)
+        self.assertEqual(harness.state("shop/till", "a", "cents"), 192)
+
+    def test_a_reused_id_does_not_count_and_the_tenth_in_a_row_raises(self) -> None:
+        harness = Harness(load(TILL))
+        sell(harness, 1, range(20), 1)
+        self.assertEqual(sell(harness, 2, range(11, 21), 1), 1)
+        for words in ("with another payload", "already"):
+            skipped = harness.publish("till/a", {"uuid": 0, "cents": 2}).skipped
+            self.assertEqual(skipped, [f"till/a: shop/till has had the message id `0` {words}"])
+        self.assertEqual(sell(harness, 2, range(9), 1), 0)
+        with self.assertRaisesRegex(ValueError, "the message id `9` is reused with another payload"):
+            sell(harness, 2, range(9, 10), 1)
 
     def test_a_key_may_contain_the_characters_of_a_pointer(self) -> None:
         self.assertEqual(calls("odd/a", {"a/b~c": 1}, {"a/b~c": 1}), 1)

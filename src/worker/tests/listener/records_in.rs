@@ -316,3 +316,27 @@ fn a_closed_intake_on_the_worker_of_an_ingress_holds_records_back() {
         assert_eq!(rig.hears(client).len(), heard);
     }
 }
+
+/// paho sends its whole queue after a reconnection, and again if it has missed the acknowledgements.
+#[test]
+fn a_resent_queue_with_message_ids_counts_once() {
+    const QUEUE: u16 = 1_500;
+    let module = MODULE.replace("format: text, targets", "format: text, messageId: {property: n}, targets");
+    for (workers, pause_ms) in [(1, 0), (2, 200)] {
+        let mut rig = Rig::with_settings(workers, limits(), &module, |_| ());
+        for sent in [QUEUE / 2, QUEUE, QUEUE] {
+            rig.crash();
+            rig.suspend(600);
+            let client = rig.connect(clean("till").v5());
+            for number in 1..=sent {
+                let property = [vec![0x26], text("n"), text(&number.to_string())].concat();
+                rig.send(client, publish_5(QOS_1, number, "in/a", &property, "sale"));
+                if number % 10 == 0 {
+                    rig.wait(pause_ms);
+                }
+            }
+            assert_eq!(rig.heard(client).len(), usize::from(sent));
+        }
+        assert_eq!(rig.ear.take().len(), usize::from(QUEUE));
+    }
+}
