@@ -202,8 +202,8 @@ class Egress:
             raise self.place.error("only a web service has an `answer`. Receive a device's answer with `@on`")
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
-        # A URL may hold a secret, and its results must outlast a correction of it. The name does not depend on
-        # the values of variables, since the node's processes and replicas must agree on it.
+        # A URL may hold a secret, and its results must outlast a correction of it. The name does not depend
+        # on the values of variables, since the node's processes and replicas must agree on it.
         is_written_as_url = "://" in self.to or self._answer is not None
         topic = f"{self._keys['broker']}/{self.to}" if self._keys["broker"] else self.to
         name = self._name or (attribute if is_written_as_url else _name_of_topic(topic))
