@@ -4,17 +4,25 @@
 //! secret even if the module does not refer to them.
 
 /// Patterns for a file's name in any directory. Only the first character may be `*`.
-const PATTERNS: [&str; 11] = [
+const PATTERNS: [&str; 19] = [
     "password",
     "passwords",
     "*-password",
+    "*_password",
     "*.password",
+    "passwd",
     "token",
     "*-token",
+    "*_token",
     "*users",
     "*.env",
+    ".env.local",
+    "*-key",
+    "*_key",
     "*.key",
     "*.pem",
+    "*.p12",
+    "secrets.yaml",
     "flink-module.yaml",
 ];
 
@@ -56,6 +64,9 @@ mod tests {
     #[test]
     fn only_the_name_of_a_file_makes_it_secret() {
         for path in ["token", "sites/north/north.password", ".env", "tls/ca-key.pem", "devices-users"] {
+            assert!(has_secret_name(path), "{path}");
+        }
+        for path in ["north/page-key", "db_password", "api_token", ".env.local", "client.p12"] {
             assert!(has_secret_name(path), "{path}");
         }
         for path in ["users/prices.csv", "token.py", "subtoken", "access.acl"] {

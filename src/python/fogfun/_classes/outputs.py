@@ -192,8 +192,9 @@ class Egress:
             raise self.place.error("`ask` already has a parameter `timeout`: rename that placeholder")
         if self._levels and (entities or keys["format"]):
             raise self.place.error("with `home_assistant` or `format`, the only placeholder is `{id}`")
-        if keys["broker"] and self._is_http:
-            raise self.place.error("an output to a URL has no `broker`")
+        for key in ("broker", "retain", "qos"):
+            if self._is_http and keys[key] is not None:
+                raise self.place.error(f"an output to a URL has no `{key}`")
         if not to and not name:
             raise self.place.error("the topic or URL of this output is empty")
         if type is None and answer is None and not (self._is_http and keys["method"]):

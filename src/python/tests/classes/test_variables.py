@@ -38,6 +38,10 @@ class Variables(unittest.TestCase):
                 self.assertIn(f"kind: fogfun.{kind}.v1/egress", documents)
                 self.assertNotIn("hush", documents)
 
+    def test_a_url_in_a_variable_takes_no_argument_of_a_topic(self):
+        with patch.dict(os.environ, TARGET="http://a"), self.assertRaisesRegex(TypeError, "has no `retain`"):
+            application('Output("${TARGET}", str, retain=True)')
+
     def test_a_test_runs_without_the_variable(self):
         for output, keywords, topic in [
             ('Output("${UNSET_TARGET}", str)', "", "UNSET_TARGET"),
