@@ -29,6 +29,7 @@ use super::offsets::describe_gap;
 use super::values::{RecordFingerprint, partition_key, position_of, topic_number};
 use super::wire::{PartitionEntry, PartitionRequestKind, TopicPartition, code};
 
+mod held_topics;
 mod identity;
 mod lag;
 mod pace;
@@ -39,6 +40,7 @@ mod skip;
 #[cfg(test)]
 mod tests;
 
+use held_topics::HeldTopics;
 use identity::TopicRecreationDetector;
 use lag::{LagMonitor, MEASURE_EVERY};
 use pace::{IngressThrottle, TopicScheduler};
@@ -73,6 +75,7 @@ pub(super) struct Consumer {
     cuts: VecDeque<(Epoch, TopicPartition, i64)>,
     intake: IntakeState,
     pace: IngressThrottle,
+    held: HeldTopics,
     turns: TopicScheduler,
     /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
@@ -140,6 +143,7 @@ impl Consumer {
             cuts: VecDeque::new(),
             intake,
             pace: IngressThrottle::default(),
+            held: HeldTopics::default(),
             now,
             report_at: None,
             repeat_at: None,
@@ -172,6 +176,9 @@ impl Consumer {
         self.observe_backlog();
         self.accept_slice(worker, take);
         self.observe_backlog();
+        if self.backlog.is_empty() {
+            self.held.on_all_read();
+        }
         self.brokers.advance(now);
         self.ask_coordinator();
         if self.stop_deadline.is_none() {
@@ -531,11 +538,13 @@ impl Consumer {
         let bytes_max = self.brokers.sockets.answer_bytes_max;
         let mut room = (bytes_max / 4).min(SLICE_BYTES_MAX);
         self.pace.update(self.now, worker.functions().messages_waiting());
+        // A retried dead letter may have led to an outrun egress, which says nothing about the next topic.
+        worker.functions().take_outrun_egress();
 
         while self.intake == IntakeState::Open
             && self.pace.held_until().is_none()
             && room > 0
-            && let Some(position) = self.turns.take(self.now, self.queue.iter().map(|it| it.2))
+            && let Some(position) = self.next_in_queue()
             && let Some((of, mut fetched, index)) = self.queue.remove(position)
             && let Some(partition) = self.partitions.get_mut(&of)
             && let Some(topic) = self.config.topics.get(index)
@@ -574,6 +583,9 @@ impl Consumer {
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;
+            if let Some(egress) = worker.functions().take_outrun_egress() {
+                self.held.hold(index, egress);
+            }
 
             match end {
                 None => self.queue.push_front((of, fetched, index)),
@@ -581,6 +593,14 @@ impl Consumer {
                 Some(Err(error)) => self.on_unreadable_batch(&of, &error, fetched.batch_end, worker),
             }
         }
+    }
+
+    /// Chooses the queue's entry whose records are passed to the worker next.
+    fn next_in_queue(&mut self) -> Option<usize> {
+        let topics = self.queue.iter().map(|it| it.2).enumerate();
+        let mut ready = topics.filter(|(_, topic)| !self.held.contains(*topic));
+        let turn = self.turns.take(self.now, ready.clone().map(|(_, topic)| topic))?;
+        ready.nth(turn).map(|(position, _)| position)
     }
 
     fn clear_queue(&mut self) {
@@ -654,6 +674,7 @@ impl Connector for Consumer {
                 self.gap = None;
                 self.shrinkage = None;
             }
+            ConnectorInput::Notice(ConnectorNotice::CaughtUp { egress }) => self.held.on_caught_up(egress),
             ConnectorInput::Intake(intake) => self.intake = intake,
             ConnectorInput::Stop { deadline } => {
                 self.stop_deadline = Some(deadline);
@@ -667,7 +688,8 @@ impl Connector for Consumer {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let slice = (self.intake == IntakeState::Open && !self.queue.is_empty())
+        let has_records = self.queue.iter().any(|(.., topic)| !self.held.contains(*topic));
+        let slice = (self.intake == IntakeState::Open && has_records)
             .then(|| self.pace.held_until().unwrap_or(self.now));
         let stop = self.stop_deadline.filter(|deadline| self.now < *deadline);
         let own = [slice, stop, self.report_at, self.repeat_at, self.measure_at, self.brokers.poll_timeout()];
@@ -734,6 +756,7 @@ impl Connector for Consumer {
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let mut status = self.brokers.status(ConnectorStatus { lag: self.lag(), ..general });
+        status.held_by = self.held.cause_of_lag().map(TypeName::to_string);
         status.tombstones_ignored = (self.tombstones_ignored > 0).then_some(self.tombstones_ignored);
         status.problems.extend(self.gap.iter().chain(&self.shrinkage).cloned());
         Some(status)

@@ -267,6 +267,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 | SchedulingState::Held
                 | SchedulingState::Calling => {}
                 SchedulingState::WaitingForMemory
+                | SchedulingState::WaitingForPeer
                 | SchedulingState::Damaged
                 | SchedulingState::PausedForMigration => {}
             }

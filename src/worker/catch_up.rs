@@ -413,6 +413,7 @@ fn fails(instance: &Instance, instances: &Instances, remote: &RemoteCalls) -> bo
     match instance.status() {
         SchedulingState::Idle => false,
         SchedulingState::Unbound | SchedulingState::Damaged | SchedulingState::WaitingForLimit { .. } => true,
+        SchedulingState::WaitingForPeer => true,
         // A function that is paused although no migration runs waits for an absent board or for the operator.
         // That may take long, so it counts as failing.
         SchedulingState::PausedForMigration if !instances.has_migration_pause() => true,

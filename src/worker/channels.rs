@@ -103,6 +103,13 @@ impl WorkerChannels {
         self.with(to).outgoing.push(item);
     }
 
+    /// Sends an item that needs no credit to every other worker.
+    pub(super) fn pass_to_all(&mut self, item: &ChannelItem) {
+        for channel in &mut self.channels {
+            channel.outgoing.push(item.clone());
+        }
+    }
+
     /// Sends a message that needs no credit, ahead of the messages that wait for credit.
     pub(super) fn post(&mut self, to: WorkerIndex, message: Message) {
         self.posts_sent += 1;

@@ -90,6 +90,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     }
                 }
                 ChannelItem::Move(item) => self.connectors.moving().receive(now, from, *item),
+                ChannelItem::Outrun(news) => self.handle_outrun_news(now, *news),
                 ChannelItem::Migration(item) => self.passes.migrator.receive(now, from, *item),
             }
         }

@@ -51,6 +51,7 @@ mod listings;
 mod order;
 mod orphans;
 mod outflow;
+mod outrun;
 mod overload;
 mod paced_results;
 mod per_connector;
@@ -69,12 +70,13 @@ pub(super) use drive::ValueOutcome;
 use flink_move::MoveState;
 pub(super) use flink_move::{relayed_timer, stand_in};
 use former_outboxes::FormerOutbox;
-use growth::BacklogGrowth;
+use growth::{BacklogGrowth, OutrunDetector};
 use held_senders::{AllowanceLeft, SenderAllowance};
 use listings::IdListings;
 use order::OrderGroup;
 use orphans::OrphanedConnector;
 use outflow::{EgressCounts, OutflowMonitor};
+use outrun::OutrunEgresses;
 use overload::WaitingTopics;
 use per_connector::PerConnector;
 use questions::QuestionFailures;
@@ -100,6 +102,7 @@ pub(super) struct Connectors {
     /// False only if all backlogs were empty at the end of a turn, and still are.
     may_have_backlog: bool,
     growth: BacklogGrowth,
+    outrun: OutrunEgresses,
     /// The slots whose connector has received a value since its last flush.
     unflushed: Vec<ConnectorIndex>,
     bytes: MemoryUse,
@@ -159,6 +162,9 @@ struct ConnectorSlot {
     records: u64,
     away_since: Option<Instant>,
     outflow: OutflowMonitor,
+    outrun: OutrunDetector,
+    /// An [outrun] egress to which a record of this ingress has led, until the ingress asks for it.
+    fed_egress: Option<ConnectorIndex>,
     waiting_topics: WaitingTopics,
     outcomes: RecentOutcomes,
 }
@@ -189,6 +195,7 @@ impl Connectors {
             load_reports: Vec::new(),
             may_have_backlog: true,
             growth: BacklogGrowth::default(),
+            outrun: OutrunEgresses::default(),
             unflushed: Vec::new(),
             bytes: MemoryUse::default(),
             orphans: Ok(Vec::new()),
@@ -331,13 +338,13 @@ impl Connectors {
         // The egress with the largest backlog reports the storage that all of them fill, so that an outage
         // raises one alarm.
         let largest =
-            self.slots.iter().filter(|slot| slot.is_held_up()).max_by_key(|slot| slot.backlog.bytes());
+            self.slots.iter().filter(|slot| slot.is_held_up(now)).max_by_key(|slot| slot.backlog.bytes());
         for slot in self.slots.iter() {
             let Some(mut connector) = slot.status(&status) else { continue };
             if largest.is_some_and(|largest| largest.config.name() == slot.config.name()) {
                 connector.backlog_percent = self.growth.percent();
                 connector.backlog_full_in_ms = self.growth.full_in_ms();
-            } else if slot.is_held_up() {
+            } else if slot.is_held_up(now) {
                 connector.backlog_percent = self.growth.percent_of(slot.backlog.bytes());
             }
             if let Some(&owner) = slot.awaited_outboxes.first() {
@@ -475,17 +482,33 @@ impl Connectors {
         slot.condition
     }
 
-    /// Whether an egress's outbox can take more: it is within its equal share of `outboxes_bytes`, and the
-    /// connector itself has room.
+    /// Whether an egress's outbox can take more: it is within its limit, and the connector itself has room.
     fn has_outbox_room(&self, index: ConnectorIndex, outboxes_bytes: usize) -> bool {
-        let bytes_max = self.outbox_bytes_max(outboxes_bytes);
+        let bytes_max = self.outbox_limit(index, outboxes_bytes);
         if let Some(group) = self.order_group(index) {
             return group.outbox_bytes() <= bytes_max;
         }
         let slot = &self.slots[index];
+        slot.condition.bytes.outbox <= bytes_max && slot.room() > 0
+    }
+
+    /// The bytes that an egress's outbox may take: its equal share of `outboxes_bytes`. An outbox of its own
+    /// at a connected peer may also take what the others leave, so that idle egresses do not slow it down.
+    /// All outboxes together thus stay below twice `outboxes_bytes`.
+    fn outbox_limit(&self, index: ConnectorIndex, outboxes_bytes: usize) -> usize {
+        let share = self.outbox_bytes_max(outboxes_bytes);
+        if self.order_group(index).is_some() {
+            return share;
+        }
+
         // The egresses of a group divide its share while they are still separate.
-        let parts = slot.order_group.map_or(1, |group| self.order_groups[group].egresses());
-        slot.current_condition().bytes.outbox <= bytes_max / parts && slot.room() > 0
+        let slot = &self.slots[index];
+        let share = share / slot.order_group.map_or(1, |group| self.order_groups[group].egresses());
+        if !slot.keeps_pace_with_peer() {
+            return share;
+        }
+        let of_others = self.bytes.outbox - slot.condition.bytes.outbox;
+        share.max(outboxes_bytes.saturating_sub(of_others))
     }
 
     /// Whether a new result of this sender must go to the stored backlog instead of the outbox, because the
@@ -568,6 +591,8 @@ impl ConnectorSlot {
             records: 0,
             away_since: None,
             outflow: policy.map(|policy| OutflowMonitor::with_rate(policy.rate_interval)).unwrap_or_default(),
+            outrun: OutrunDetector::default(),
+            fed_egress: None,
             waiting_topics: WaitingTopics::default(),
             outcomes: RecentOutcomes::default(),
         }
@@ -611,11 +636,13 @@ impl ConnectorSlot {
         !self.connector.as_deref().is_some_and(has_work)
             && !self.condition.is_dirty
             && self.backlog.is_empty()
+            && self.outrun.since().is_none()
     }
 
     /// Whether this is an egress whose backlog can grow until the storage is full.
-    fn is_held_up(&self) -> bool {
-        let can_grow = self.overflows_to_backlog() || !self.backlog.refused.is_empty();
+    fn is_held_up(&self, now: Instant) -> bool {
+        let is_slow = self.outrun.since().is_some_and(|since| now >= since + BURST_TIME);
+        let can_grow = is_slow || !self.keeps_pace_with_peer() || !self.backlog.refused.is_empty();
         self.role == ConnectorRole::Egress && can_grow && !self.backlog.is_empty()
     }
 
@@ -629,19 +656,11 @@ impl ConnectorSlot {
         self.is_ingress() && envelope.value.typename != RESULT_TYPENAME
     }
 
-    /// Whether the outbox is held to its share of memory now. That is always so if its connector states its
-    /// [room](Connector::room).
+    /// Whether results leave as fast as the peer takes them, and none expires for being late. Only such an
+    /// egress can be [outrun].
     #[inline]
-    fn has_bounded_outbox(&self) -> bool {
-        self.shares_outbox() && !self.is_separate()
-            || self.overflows_to_backlog()
-            || self.connector.as_ref().is_some_and(|connector| connector.room().is_some())
-    }
-
-    /// Whether values beyond the outbox's share of memory wait in the backlog, without pausing the functions.
-    #[inline]
-    fn overflows_to_backlog(&self) -> bool {
-        self.condition.is_away || self.has_expiring_backlog || !self.awaited_outboxes.is_empty()
+    fn keeps_pace_with_peer(&self) -> bool {
+        !self.condition.is_away && !self.has_expiring_backlog && self.awaited_outboxes.is_empty()
     }
 
     /// Whether this value comes from another connector of the node, and not from a function. It is recognised
@@ -683,6 +702,7 @@ impl ConnectorSlot {
         }
         let mut status = connector.status(general)?;
         status.outbox_entries += self.backlog.records();
+        status.outrun_since_ms = self.outrun.since().map(|since| since.as_millis());
         status.has_expiry |= self.has_expiring_backlog;
         let grace_until_ms = status.unmoved_since_ms.unwrap_or(0);
         status.unmoved_since_ms =
@@ -755,6 +775,9 @@ impl ConnectorSlot {
     }
 }
 
+/// An egress that is outrun for less than this time only has a burst, so `status` does not warn that its
+/// backlog fills. It waits as long before it reports an absent peer.
+const BURST_TIME: Duration = Duration::from_secs(5);
 /// A catch-up stops holding timers back for a peer that has been away for this long. Chosen: enough for a TLS
 /// handshake on a small board, and for a peer that boots together with the node.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);

@@ -132,6 +132,8 @@ pub(crate) enum SchedulingState {
     Calling,
     /// The effects of the last invocation did not fit in memory.
     WaitingForMemory,
+    /// The address feeds itself, and its results outrun the peer of an egress.
+    WaitingForPeer,
     /// The module binds no function of this type.
     Unbound,
     /// The instance's key group is damaged.
@@ -148,6 +150,7 @@ impl SchedulingState {
             Self::Retrying { .. }
                 | Self::WaitingForLimit { .. }
                 | Self::Held
+                | Self::WaitingForPeer
                 | Self::Unbound
                 | Self::Damaged
                 | Self::PausedForMigration

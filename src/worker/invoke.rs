@@ -46,6 +46,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.abandon_call(now, index);
             return;
         }
+        if self.connectors.is_any_outrun() && self.waits_for_peer(now, index) {
+            return;
+        }
         if !self.fits(0) {
             // Memory is full, and even reading the message would take more. Discard any unapplied reply to
             // the address's last call, and wait.
@@ -231,6 +234,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         if let Some(catch_up) = self.lifecycle.catch_up_mut() {
             catch_up.on_call(self.instances.at(index), envelopes as usize, &mut self.channels);
+        }
+
+        if self.connectors.is_any_outrun() {
+            self.trace_invocation(index, envelopes, effects);
         }
 
         self.apply_state(now, index, deletes, effects);

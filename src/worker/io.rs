@@ -235,6 +235,23 @@ pub enum ChannelItem {
     CatchUp(Box<CatchUpItem>),
     /// Coordinates the renaming or deletion of states; needs no credit.
     Migration(Box<MigrationItem>),
+    /// Tells which work must wait for a slow peer; needs no credit.
+    Outrun(Box<OutrunNews>),
+}
+
+/// What a worker tells all others about an egress whose results outrun its peer.
+#[derive(Debug, Clone, PartialEq)]
+pub enum OutrunNews {
+    Outrun { egress: ConnectorIndex },
+    Feeds { feeder: Feeder, egress: ConnectorIndex },
+    CaughtUp { egress: ConnectorIndex },
+}
+
+/// A function or a connector, whose messages may lead to an egress.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feeder {
+    Function(TypeName),
+    Connector(ConnectorIndex),
 }
 
 /// During a move to Flink, a query from the gateway to a worker, or the worker's answer.

@@ -11,7 +11,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
 use fogfun_core::watch::QueueTrend;
 
-use super::instances::Instances;
+use super::instances::{Instances, SchedulingState};
 use super::{InvocationMonitor, Worker};
 
 #[derive(Default)]
@@ -88,11 +88,13 @@ impl<'a> QueueStatsByFunction<'a> {
     }
 }
 
-/// Describes the mailboxes of each function that has messages.
+/// Describes the mailboxes of each function that has messages. An address that waits for a slow peer is left
+/// out, because its function is not the cause.
 fn mailbox_status(now: Instant, instances: &Instances) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
     let mut mailboxes = QueueStatsByFunction::default();
     for (_, instance) in instances.iter() {
-        if let Some(since) = instance.mailbox.oldest_since()
+        if instance.status() != SchedulingState::WaitingForPeer
+            && let Some(since) = instance.mailbox.oldest_since()
             && let count @ 1.. = instance.mailbox.waiting_count()
         {
             mailboxes.add(instance.address.function_type(), count, since);

@@ -682,6 +682,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.release_waiting_egresses(now);
         self.flush_connectors(now);
         self.advance_backlogs(now);
+        self.observe_outrun(now);
         self.connectors.report_outbox_loads(now, &self.config, &mut self.channels);
 
         // The intake depends on the memory that the steps above have taken, and on whether a backlog is full.

@@ -40,6 +40,7 @@ mod refused;
 mod remote;
 mod shared;
 mod sizes;
+mod slow_peers;
 mod states;
 mod symptoms;
 mod tables;

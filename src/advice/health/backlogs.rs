@@ -31,7 +31,13 @@ pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
         ),
     };
 
-    let advice = if egress.has_expiry {
+    let advice = if egress.outrun_since_ms.is_some() && egress.calls_function {
+        "The output's function is too slow. Send less, make it faster, or raise its `batch`. You lose the \
+         results if you drop them."
+    } else if egress.outrun_since_ms.is_some() {
+        "Their receiver is too slow. Send less, or make it faster. For an HTTP server, also raise \
+         `requestsMax` (`requests_max` in Python and Rust). You lose the results if you drop them."
+    } else if egress.has_expiry {
         "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
          results if you drop them, or lower the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."
     } else if egress.is_on_demand || egress.peer.is_none() {

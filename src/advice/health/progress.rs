@@ -53,7 +53,8 @@ pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<Stri
         return Some(format!("{owner} to send its results"));
     }
     let mut connectors = status.connectors().filter(|connector| connector.flink.is_none());
-    let connector = connectors.find(|connector| has_lasted(connector.unmoved_since_ms))?;
+    let connector =
+        connectors.find(|it| has_lasted(it.unmoved_since_ms) || has_lasted(it.outrun_since_ms))?;
     Some(format!("{} to send its results", connector.name))
 }
 

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use fogfun_core::admin::wording::{count, duration, grouped};
-use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
+use fogfun_core::admin::{ConnectorStatus, LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
 use super::questions::recent_failures;
@@ -86,7 +86,11 @@ fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Prob
 pub const AMPLE_WINDOW: u16 = 100;
 
 fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
+    let slow_egress = egress_that_holds(queue, status);
     let (kind, advice) = match queue.kind {
+        QueueKind::Kafka if slow_egress.is_some() => {
+            (AlarmKind::ResultsLate, advice_for_slow_receiver(slow_egress))
+        }
         QueueKind::Mailboxes | QueueKind::Timers => (
             AlarmKind::FunctionBehind,
             "Nothing is lost, but results and timers are late. Make the function faster, send it fewer \
@@ -102,16 +106,9 @@ fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
             "They wait for running operations to finish. Give each operation or task a timeout, or start \
              fewer.",
         ),
-        QueueKind::Results if calls_function(status, &queue.name) => (
-            AlarmKind::ResultsLate,
-            "Send less, make the output's function faster, or raise its `batch`. If the output has a \
-             `rate`, raise it.",
-        ),
         QueueKind::Results | QueueKind::Questions => (
             AlarmKind::ResultsLate,
-            "Send less, or make the receiver faster. If the egress has a `rate`, raise it. For an HTTP \
-             server, also raise `requestsMax` (`requests_max` in Python and Rust). The requests of one id \
-             are always sent one at a time.",
+            advice_for_slow_receiver(status.connectors().find(|it| it.name == queue.name)),
         ),
         QueueKind::Subscriber => (
             AlarmKind::ResultsLate,
@@ -127,9 +124,29 @@ fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
     if queue.kind != QueueKind::Timers {
         text += &format!(" ({} waiting)", grouped(queue.length));
     }
+    if let Some(egress) = slow_egress {
+        text += &format!(", because {} cannot send their results fast enough", egress.name);
+    }
 
     let command = (queue.kind == QueueKind::Mailboxes).then(|| "fogfun top".to_owned());
     Problem { command, ..Problem::new(kind, text, advice) }
+}
+
+/// The egress whose slow peer keeps the records of this queue in Kafka.
+fn egress_that_holds<'a>(queue: &QueueStatus, status: &'a Status) -> Option<&'a ConnectorStatus> {
+    let named = |name: &str| status.connectors().find(|it| it.name == name);
+    if queue.kind == QueueKind::Kafka { named(named(&queue.name)?.held_by.as_ref()?) } else { None }
+}
+
+fn advice_for_slow_receiver(egress: Option<&ConnectorStatus>) -> &'static str {
+    if egress.is_some_and(|egress| egress.calls_function) {
+        "Send less, make the output's function faster, or raise its `batch`. If the output has a `rate`, \
+         raise it."
+    } else {
+        "Send less, or make the receiver faster. If the egress has a `rate`, raise it. For an HTTP server, \
+         also raise `requestsMax` (`requests_max` in Python and Rust). The requests of one id are always \
+         sent one at a time."
+    }
 }
 
 fn describe_refused(

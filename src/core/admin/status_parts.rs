@@ -348,6 +348,13 @@ pub struct ConnectorStatus {
     /// When the outbox of a shared MQTT session last made progress, or until when its `rate` limit pauses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_ms: Option<u64>,
+    /// Since when an egress's results have piled up although its peer is connected, in milliseconds of
+    /// runtime time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outrun_since_ms: Option<u64>,
+    /// The egress whose slow peer has made a Kafka ingress leave records in Kafka.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_by: Option<String>,
     /// The percentage of an egress's backlog storage that is filled with results which wait for its peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_percent: Option<u64>,

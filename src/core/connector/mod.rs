@@ -497,8 +497,8 @@ pub struct ConnectorCondition {
     pub bytes: MemoryUse,
     /// Whether the working epoch has changes of the connector, and so needs a commit.
     pub is_dirty: bool,
-    /// Whether the peer is unreachable. `status` then raises an alarm, and values beyond the outbox's share
-    /// of memory enter the backlog.
+    /// Whether the peer is unreachable. `status` then raises an alarm, and no work
+    /// [waits](FunctionApi::take_outrun_egress) for the egress.
     pub is_away: bool,
     /// Whether the connector accepts no values yet. Values wait in the backlog until it does.
     pub is_closed: bool,

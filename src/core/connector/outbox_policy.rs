@@ -13,12 +13,11 @@ pub struct OutboxPolicy<'a> {
     /// [part of the outbox](super::Connector::queue_of), and other senders may overtake a sender that has
     /// reached its limit.
     pub orders_by_sender: bool,
-    /// Whether values [expire](super::Connector::check_expired) in the egress's backlog. The worker then
-    /// bounds the outbox even while the peer is connected, and lets the backlog grow instead of pausing the
-    /// functions.
+    /// Whether values [expire](super::Connector::check_expired) in the egress's backlog. No work then
+    /// waits for a slow peer, because a result's age must count from its cause.
     pub has_expiring_backlog: bool,
     /// The owner of the [shared session](super::shared_session) to which the egress passes its results, if it
-    /// has no outbox of its own. The worker then always limits the egress's part of that outbox, and delivers
+    /// has no outbox of its own. The worker then limits the egress's part of that outbox, and delivers
     /// messages from the owner ahead of the egress's backlog.
     pub outbox_owner: Option<&'a TypeName>,
     /// The results of the egresses with the same key leave in the order in which their worker has got them.

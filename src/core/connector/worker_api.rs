@@ -134,6 +134,12 @@ pub trait StoredKeysApi {
     ) -> Result<(), BaseError>;
 }
 
+/// An egress whose results come faster than its connected peer takes them.
+pub struct OutrunEgress {
+    pub index: ConnectorIndex,
+    pub name: TypeName,
+}
+
 /// The worker's interface for an ingress that sends to all ids of a function or adapts its pace to the
 /// functions, and for an egress that answers the functions' questions.
 pub trait FunctionApi {
@@ -143,6 +149,11 @@ pub trait FunctionApi {
 
     /// The number of messages that wait for the worker's functions, in memory or on storage.
     fn messages_waiting(&self) -> u64;
+
+    /// Returns an egress whose peer is outrun, if a record that the ingress has passed on since the last call
+    /// leads there. An ingress whose records can wait at their source should leave them there until the
+    /// notice [`CaughtUp`](ConnectorNotice::CaughtUp).
+    fn take_outrun_egress(&mut self) -> Option<OutrunEgress>;
 
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);

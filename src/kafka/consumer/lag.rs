@@ -33,6 +33,10 @@ impl LagMonitor {
         self.trend.observe(now, measured);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.unread == 0
+    }
+
     pub(super) fn status(&self, now: Instant, name: &str) -> QueueStatus {
         let oldest = self.arrivals.time_of(self.arrivals.count().saturating_sub(self.unread));
         self.trend.status(now, (QueueKind::Kafka, name), self.unread, oldest)

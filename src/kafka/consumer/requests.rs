@@ -92,6 +92,7 @@ impl Consumer {
             / self.brokers.channels.range(0..).count().max(1);
         let has_room = self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>()
             < self.brokers.sockets.answer_bytes_max / 2;
+        let is_paused = self.pace.held_until().is_some() || !self.held.is_empty();
 
         for (id, mut partitions) in led {
             let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
@@ -100,7 +101,7 @@ impl Consumer {
                 PartitionRequestKind::ListOffsets { is_read_committed }
             } else if self.intake != IntakeState::Closed
                 && has_room
-                && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
+                && (!is_partial || is_paused && keep_idle_topics(&mut partitions))
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
 

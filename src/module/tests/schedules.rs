@@ -109,6 +109,10 @@ impl FunctionApi for Recorded {
         0
     }
 
+    fn take_outrun_egress(&mut self) -> Option<fogfun_core::connector::OutrunEgress> {
+        None
+    }
+
     fn answer(
         &mut self,
         _: fogfun_core::value::Address,

@@ -237,6 +237,7 @@ impl HashBuffer {
                         | ChannelItem::IdPage(_)
                         | ChannelItem::SessionUpdate(_)
                         | ChannelItem::Move(_)
+                        | ChannelItem::Outrun(_)
                         | ChannelItem::CatchUp(_)
                         | ChannelItem::Migration(_) => self.text(item),
                     }

@@ -114,6 +114,7 @@ pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Opti
         _ if instance.failures > 0 => Some("fails"),
         SchedulingState::Unbound => Some("has no function"),
         SchedulingState::WaitingForMemory => Some("waits for memory"),
+        SchedulingState::WaitingForPeer => Some("waits until an egress has sent its results"),
         SchedulingState::Retrying { .. } => Some("waits for a retry"),
         SchedulingState::Idle
         | SchedulingState::Queued

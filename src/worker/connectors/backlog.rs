@@ -1,13 +1,13 @@
-//! Egress records that wait on storage, so that an absent peer costs no memory.
+//! Egress records that wait on storage, so that a slow or absent peer costs no memory.
 //!
 //! ```text
 //! record ─┬──────────────────────────────────────────────────┬─▶ outbox (memory) ─▶ peer
 //!         └─▶ backlog (overlay, then base) ─ a page at a time ┘
 //! ```
-//! A backlog begins when the peer is away and the outbox has used up its share of memory. It is the stored
-//! mailbox of the connector's address, so recovery also finds there the late messages of the last epoch. An
-//! ingress has a backlog while its key group is damaged, and for posted records that outlive an epoch. An
-//! egress that damage keeps closed stores all its records there.
+//! A backlog begins when the outbox has used up its share of memory. It is the stored mailbox of the
+//! connector's address, so recovery also finds there the late messages of the last epoch. An ingress has a
+//! backlog while its key group is damaged, and for posted records that outlive an epoch. An egress that
+//! damage keeps closed stores all its records there.
 //!
 //! Invariants:
 //! - While a backlog has records, new ones queue behind them, unless those are of other senders that are
@@ -25,7 +25,6 @@ use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
 use fogfun_core::value::Address;
 
-use super::growth::LowWaterMark;
 use super::held_senders::HeldSenders;
 use super::refused_results::{RefusedResults, TopicHash};
 use crate::epochs::EpochTracker;
@@ -40,7 +39,6 @@ pub(super) struct StoredBacklog {
     records: u64,
     /// Bytes of their keys and values.
     bytes: u64,
-    pub(super) low_water: LowWaterMark,
     /// The number of records in the *main queue*: the part of the backlog that no read has skipped.
     in_main_queue: u64,
     /// A lower bound of the arrival numbers of the records that no read has reached yet. Below it, the LMDB

@@ -442,12 +442,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return ValueOutcome::InBacklog;
         }
 
-        let is_bounded = slot.has_bounded_outbox();
         let must_wait = must_wait
             || self.connectors.order_group(index).is_some_and(|group| group.has_main_queue())
             || self.connectors.would_leave_late(now, index, &envelope)
             || self.connectors.awaits_turn(now, index, &envelope);
-        let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
+        let has_room = !must_wait && self.connectors.has_outbox_room(index, outboxes_bytes);
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
             self.hold(now, index, topic, arrival, envelope);
             return ValueOutcome::InBacklog;
@@ -505,10 +504,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         match sent {
             Ok(()) => {
                 self.connectors.slots[index].records += u64::from(is_result);
-                if self.connectors.slots[index].order_group.is_some() {
-                    // The group's next result needs the current size of the outbox.
-                    self.connectors.read_condition(index);
-                }
+                // The next result needs the current size of the outbox.
+                self.connectors.read_condition(index);
                 self.connectors.flush_later(index);
             }
             Err(SendError::Unfit(text)) => {

@@ -1,4 +1,5 @@
-//! Watches how fast the backlogs fill their storage, so that `status` can warn before the worker pauses.
+//! Watches how the waiting results grow: whether they outrun a connected peer, and how fast the backlogs fill
+//! their storage, so that `status` can warn before the worker pauses.
 
 use embassy_time::Instant;
 
@@ -41,22 +42,40 @@ impl BacklogGrowth {
     }
 }
 
-/// The lowest size of a backlog since it could last not drain. Growth above it shows that a connected peer is
-/// too slow.
+/// Decides whether an egress is [outrun](super::outrun).
+///
+/// Growth counts from the lowest size since the results could last not drain, so that the backlog of an
+/// outage holds nothing back. An egress is outrun before its outbox is full, and has caught up long before
+/// that is empty. So the results of work that waits need not pass through storage, and the peer stays busy.
 #[derive(Default, Debug)]
-pub(super) struct LowWaterMark(u64);
+pub(super) struct OutrunDetector {
+    lowest_bytes: u64,
+    since: Option<Instant>,
+}
 
-/// The size of a backlog, or of those of an order group.
+/// The results in an egress's outbox and backlog.
 #[derive(Clone, Copy)]
-pub(super) struct BacklogSize {
+pub(super) struct WaitingResults {
     pub(super) bytes: u64,
+    pub(super) outbox_bytes_max: u64,
     pub(super) can_drain: bool,
 }
 
-impl LowWaterMark {
-    /// Returns by how many bytes the backlog has grown while it could drain.
-    pub(super) fn observe(&mut self, level: BacklogSize) -> u64 {
-        self.0 = if level.can_drain { self.0.min(level.bytes) } else { level.bytes };
-        level.bytes - self.0
+impl OutrunDetector {
+    pub(super) fn observe(&mut self, now: Instant, waiting: WaitingResults) {
+        let WaitingResults { bytes, outbox_bytes_max, can_drain } = waiting;
+        self.lowest_bytes = if can_drain { self.lowest_bytes.min(bytes) } else { bytes };
+
+        let grown = bytes - self.lowest_bytes;
+        if grown > outbox_bytes_max / 4 * 3 {
+            self.since.get_or_insert(now);
+        } else if grown <= outbox_bytes_max / 2 {
+            self.since = None;
+        }
+    }
+
+    /// Since when the egress is outrun.
+    pub(super) fn since(&self) -> Option<Instant> {
+        self.since
     }
 }

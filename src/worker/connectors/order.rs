@@ -29,7 +29,6 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
 use super::backlog::MOVED_BYTES;
-use super::growth::{BacklogSize, LowWaterMark};
 use crate::io::ConnectorIndex;
 use crate::memory::MemoryShare;
 use crate::storage::Storage;
@@ -44,7 +43,6 @@ pub(super) struct OrderGroup {
     has_main_queue: bool,
     /// The bytes that its egresses on this worker have in the shared outbox.
     outbox_bytes: usize,
-    low_water: LowWaterMark,
 }
 
 impl OrderGroup {
@@ -90,11 +88,6 @@ impl OrderGroup {
     /// Accounts for a change in the bytes that one of its egresses has in the shared outbox.
     pub(super) fn on_outbox_resized(&mut self, old_bytes: usize, new_bytes: usize) {
         self.outbox_bytes = self.outbox_bytes - old_bytes + new_bytes;
-    }
-
-    /// Returns the bytes by which its backlogs have grown while they could drain.
-    pub(super) fn observe_backlogs(&mut self, level: BacklogSize) -> u64 {
-        self.low_water.observe(level)
     }
 }
 

@@ -20,8 +20,8 @@ use fogfun_core::connector::id::IdMatch;
 use fogfun_core::connector::io::{ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
 use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::connector::{
-    DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, OfferOutcome, PeerApi, RecordExchangeApi,
-    RefusedTopic, SharedSessionApi, StoredKeysApi, UndecodableReason, WorkerApi,
+    DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, OfferOutcome, OutrunEgress, PeerApi,
+    RecordExchangeApi, RefusedTopic, SharedSessionApi, StoredKeysApi, UndecodableReason, WorkerApi,
 };
 use fogfun_core::function::router::Downstream;
 use fogfun_core::function::{Directory, FunctionError, panic_text};
@@ -367,6 +367,12 @@ impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, 
         self.worker.instances.held().envelopes
     }
 
+    fn take_outrun_egress(&mut self) -> Option<OutrunEgress> {
+        let slots = &mut self.worker.connectors.slots;
+        let index = slots[self.index].fed_egress.take()?;
+        Some(OutrunEgress { index, name: slots[index].config.name().clone() })
+    }
+
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd) {
         let slot = &mut self.worker.connectors.slots[self.index];
         if end != QuestionEnd::Ordinary
@@ -387,6 +393,9 @@ impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, 
 
 impl<B: BaseRead, N: InvocationMonitor> RecordExchangeApi for ConnectorContext<'_, B, N> {
     fn post(&mut self, to: ConnectorIndex, value: TypedValue) {
+        if self.worker.connectors.is_any_outrun() {
+            self.worker.trace_post(self.index, to);
+        }
         let from = self.worker.connectors.slots[self.index].home().key_group;
         self.worker.pass_to_connector(self.now, to, from, None, value);
     }
@@ -486,9 +495,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
             let to = if self.connectors.phase().has_left() {
                 let to = self.functions.index_of(message.target.function_type());
-                self.send(now, from, relayed(message));
+                let message = relayed(message);
+                self.connectors.trace_record(index, &message.target);
+                self.send(now, from, message);
                 Some(to)
             } else {
+                self.connectors.trace_record(index, &message.target);
                 self.forward(now, from, message).to
             };
             if let Some(to) = to {

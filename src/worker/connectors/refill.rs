@@ -1,8 +1,7 @@
 //! Moves records from the backlogs to their outboxes, and pauses the worker while the backlogs are full.
 //!
 //! The backlogs of a worker share their storage, so an egress may use the room that the others do not need.
-//! While a peer is connected, its backlog also counts as full as soon as it grows, so functions cannot outrun
-//! a slow peer. A backlog whose records expire is exempt from that.
+//! A backlog below that bound pauses nothing. [`outrun`](super::outrun) holds back the work that can wait.
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, EventText, wording};
@@ -11,13 +10,12 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
 use super::backlog::BacklogRecord;
-use super::growth::BacklogSize;
 use super::held_senders::AllowanceLeft;
 use super::records::RecordOrigin;
 use super::{ConnectorSlot, Connectors, TopicHash, expired_results};
 use crate::damage::unless_damaged;
 use crate::io::ConnectorIndex;
-use crate::memory::{MemoryShare, MemoryWatermark};
+use crate::memory::MemoryShare;
 use crate::outputs::OutputQueue;
 use crate::storage::Storage;
 use crate::{InvocationMonitor, Worker};
@@ -32,12 +30,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if !self.lifecycle.is_stopping() {
             self.refill_outboxes(now);
         }
-        let grown_bytes = self.connectors.observe_backlogs(now, &self.storage);
-        let is_outrun = grown_bytes > self.account.stage(MemoryWatermark::OpenIntake) as u64;
+        self.connectors.observe_outflows(now);
         let bytes = self.connectors.backlog_bytes();
         let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
         self.connectors.growth.observe(now, bytes, bytes_max);
-        self.account.set_backlog_full(is_outrun || bytes > bytes_max);
+        self.account.set_backlog_full(bytes > bytes_max);
         if !self.connectors.has_backlog() {
             self.connectors.on_backlogs_empty();
         }
@@ -195,31 +192,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 }
 
 impl Connectors {
-    /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
-    fn observe_backlogs(&mut self, now: Instant, storage: &Storage<impl BaseRead>) -> u64 {
-        let is_sound = |slot: &ConnectorSlot| !storage.is_damaged(slot.home().key_group);
-        let mut grown = 0;
+    fn observe_outflows(&mut self, now: Instant) {
         for &index in self.awake.slots() {
-            let slot = &mut self.slots[index];
-            slot.observe_outflow(now);
-            if slot.order_group.is_none() && !slot.backlog.is_empty() {
-                let can_drain = is_sound(slot) && !slot.overflows_to_backlog();
-                let level = BacklogSize { bytes: slot.backlog.bytes_without_refused(), can_drain };
-                grown = grown.max(slot.backlog.low_water.observe(level));
-            }
+            self.slots[index].observe_outflow(now);
         }
-        for (number, group) in self.order_groups.iter_mut().enumerate() {
-            let mut level = BacklogSize { bytes: 0, can_drain: true };
-            let awake = self.awake.slots().iter().map(|&index| &self.slots[index]);
-            for slot in awake.filter(|slot| slot.order_group == Some(number) && is_sound(slot)) {
-                level.can_drain &= !slot.condition.is_away && !slot.condition.is_closed;
-                if !slot.has_expiring_backlog {
-                    level.bytes += slot.backlog.bytes_without_refused();
-                }
-            }
-            grown = grown.max(group.observe_backlogs(level));
-        }
-        grown
     }
 
     /// Returns the first record of a backlog, unless its number is above `last` or it is unreadable. A refill

@@ -109,13 +109,12 @@ fn a_full_backlog_pauses_the_worker_and_says_why() {
 }
 
 #[test]
-fn functions_cannot_outrun_a_connected_broker() {
+fn the_backlog_of_a_connected_broker_may_grow_beyond_the_memory() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 100, "");
     bench.connect_egress();
     publish(&mut bench, 100, "");
-    assert!(waiting(&mut bench) < 140);
-    assert_eq!(bench.status(0).intake_closed.unwrap().why, "backlog");
+    assert_eq!((waiting(&mut bench), bench.status(0).intake_closed), (200, None));
 }
 
 #[test]

@@ -588,7 +588,7 @@ fn a_result_that_is_set_aside_earns_its_sender_no_memory() {
 
 #[test]
 fn the_alarm_says_when_stuck_results_fill_the_memory() {
-    for (senders, bytes, whose) in [(1, 30_000, "test/a/0"), (30, 1_000, "test/a/0 and of 29 other senders")]
+    for (senders, bytes, whose) in [(1, 30_000, "test/a/0"), (30, 1_000, "test/a/0 and of 10 other senders")]
     {
         let mut rig = Rig::with(WorkerLimits { memory_bytes: 256 * 1024, ..limits() }, PER_ID);
         (0..senders).for_each(|id| rig.send(&[(&id.to_string(), &"x".repeat(bytes))]));

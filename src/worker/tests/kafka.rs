@@ -1,6 +1,7 @@
 //! A Kafka ingress whose function is slower than its topic: Kafka's rows in the table of `tests::symptoms`.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use fogfun_core::admin::{QueueKind, Status};
@@ -25,45 +26,25 @@ spec:
 /// The records that the function handles in a second.
 const HANDLED: usize = 200;
 
-struct Rig {
-    bench: Bench,
+/// A Kafka that answers the requests of a bench's only connector with sockets.
+#[derive(Default)]
+pub(super) struct KafkaLink {
     kafka: FakeKafka,
     /// The broker of each connection.
     brokers: BTreeMap<u64, i32>,
 }
 
-impl Rig {
-    fn new(backlog: usize) -> Self {
-        let limits = WorkerLimits { memory_bytes: 64 << 20, epoch_bytes: 16 << 20, ..limits() };
-        let bench = Bench::with_application(1, limits, linked_with(module(|_, _| Ok(())), INGRESS));
-        let mut rig = Self { bench, kafka: FakeKafka::default(), brokers: BTreeMap::new() };
-        rig.write(backlog);
-        rig
-    }
-
-    fn write(&mut self, records: usize) {
-        for batch in vec![("x".to_owned(), "1".to_owned()); records].chunks(999) {
-            self.kafka.topic("in")[0].write(batch, None);
+impl KafkaLink {
+    pub(super) fn write(&mut self, topic: &str, numbers: Range<usize>) {
+        let records: Vec<_> = numbers.map(|number| ("x".to_owned(), number.to_string())).collect();
+        let partition = &mut self.kafka.topic(topic)[0];
+        for batch in records.chunks(999) {
+            partition.write(batch, None);
         }
     }
 
-    /// Lives for a second in which this many records arrive.
-    fn second(&mut self, arriving: usize) -> Status {
-        self.write(arriving);
-        for _ in 0..10 {
-            self.serve();
-            self.bench.run(0, HANDLED / 10);
-            self.bench.pass_time(Duration::from_millis(100));
-            while self.bench.is_timeout_due() {
-                self.bench.pass_time(Duration::ZERO);
-            }
-        }
-        self.bench.commit();
-        status_of(&mut self.bench)
-    }
-
-    fn serve(&mut self) {
-        for (connector, request) in std::mem::take(&mut self.bench.sockets) {
+    pub(super) fn serve(&mut self, bench: &mut Bench) {
+        for (connector, request) in std::mem::take(&mut bench.sockets) {
             let input = match request {
                 SocketRequest::Open { connection, peer } => {
                     self.brokers.insert(connection.0, i32::from(peer.port - PORT));
@@ -79,8 +60,43 @@ impl Rig {
                 }
                 _ => continue,
             };
-            self.bench.tell(0, WorkerInput::Connector { connector, input });
+            let worker = bench.workers.iter().position(|it| it.connectors.is_open(connector)).unwrap();
+            bench.tell(worker, WorkerInput::Connector { connector, input });
         }
+    }
+}
+
+struct Rig {
+    bench: Bench,
+    link: KafkaLink,
+}
+
+impl Rig {
+    fn new(backlog: usize) -> Self {
+        let limits = WorkerLimits { memory_bytes: 64 << 20, epoch_bytes: 16 << 20, ..limits() };
+        let bench = Bench::with_application(1, limits, linked_with(module(|_, _| Ok(())), INGRESS));
+        let mut rig = Self { bench, link: KafkaLink::default() };
+        rig.write(backlog);
+        rig
+    }
+
+    fn write(&mut self, records: usize) {
+        self.link.write("in", 0..records);
+    }
+
+    /// Lives for a second in which this many records arrive.
+    fn second(&mut self, arriving: usize) -> Status {
+        self.write(arriving);
+        for _ in 0..10 {
+            self.link.serve(&mut self.bench);
+            self.bench.run(0, HANDLED / 10);
+            self.bench.pass_time(Duration::from_millis(100));
+            while self.bench.is_timeout_due() {
+                self.bench.pass_time(Duration::ZERO);
+            }
+        }
+        self.bench.commit();
+        status_of(&mut self.bench)
     }
 }
 
@@ -108,7 +124,7 @@ fn a_backlog_in_kafka_is_reported_while_it_grows_and_not_while_it_drains() {
 #[test]
 fn records_behind_an_open_transaction_count_as_lag_but_not_as_late_work() {
     let mut rig = Rig::new(15_000);
-    rig.kafka.topic("in")[0].open_from = Some(15_000);
+    rig.link.kafka.topic("in")[0].open_from = Some(15_000);
     after(3, || rig.second(0));
     rig.write(500);
     let status = after(7, || rig.second(0));

@@ -121,20 +121,13 @@ fn a_long_mailbox_is_spilled_and_comes_back_in_order_with_its_counts() {
 
 #[test]
 fn nothing_is_invoked_in_vain_while_only_the_broker_can_make_room() {
-    let mut bench = Bench::new(
-        1,
-        tight(),
-        module(|context, _| context.egress(&OUT, MqttRecord::new("t", "x".repeat(3_000)))),
-    );
-    for _ in 0..10 {
-        for id in 0..4 {
-            bench.send(&address("test/a", &id.to_string()), format!("{:1000}", ""));
-        }
-        bench.commit();
-        bench.fold();
+    let mut bench = with_stalled_broker(64 * 1024);
+    while percent(&mut bench) < 72 {
+        overfill_outbox(&mut bench);
     }
-    // The broker acknowledges nothing, so the outbox fills the account.
-    bench.connect_egress();
+    for id in 0..4 {
+        bench.send(&address("test/a", &id.to_string()), "long");
+    }
     for _ in 0..100 {
         bench.run(0, 16);
         bench.commit();
@@ -421,15 +414,27 @@ fn a_letter_counts_with_what_it_takes() {
     }
 }
 
-/// Functions that send a kilobyte to a broker that acknowledges nothing, or do nothing.
+/// Functions that send a kilobyte or three to a broker that is away, or do nothing.
 fn with_stalled_broker(memory_bytes: usize) -> Bench {
     let function = module(|context, text| match text {
         "out" => context.egress(&OUT, MqttRecord::new("t", "x".repeat(1_000))),
+        "long" => context.egress(&OUT, MqttRecord::new("t", "x".repeat(3_000))),
         _ => Ok(()),
     });
-    let mut bench = Bench::new(1, WorkerLimits { memory_bytes, ..tight() }, function);
-    bench.connect_egress();
-    bench
+    Bench::new(1, WorkerLimits { memory_bytes, ..tight() }, function)
+}
+
+/// Adds a result to the outbox beyond its share, as a start with less memory does.
+fn overfill_outbox(bench: &mut Bench) {
+    bench.limits.memory_bytes *= 100;
+    bench.restart(1);
+    bench.send(&address("test/a", "x"), "out");
+    bench.live();
+    bench.fold();
+
+    bench.limits.memory_bytes /= 100;
+    bench.restart(1);
+    bench.live();
 }
 
 fn percent(bench: &mut Bench) -> u64 {
@@ -441,8 +446,7 @@ fn percent(bench: &mut Bench) -> u64 {
 fn a_fold_that_frees_nothing_is_not_repeated_for_each_record() {
     let mut bench = with_stalled_broker(256 * 1024);
     while percent(&mut bench) < 45 {
-        bench.send(&address("test/a", "x"), "out");
-        bench.live();
+        overfill_outbox(&mut bench);
     }
     let before = bench.counter(0, "fold-wanted");
     for number in 0..200 {
@@ -455,11 +459,10 @@ fn a_fold_that_frees_nothing_is_not_repeated_for_each_record() {
 }
 
 #[test]
-fn results_for_a_slow_broker_close_the_intake_early() {
+fn an_outbox_beyond_its_share_closes_the_intake_early() {
     let mut bench = with_stalled_broker(256 * 1024);
     while is_open(&mut bench) {
-        bench.send(&address("test/a", "x"), "out");
-        bench.live();
+        overfill_outbox(&mut bench);
     }
     let used = percent(&mut bench);
     assert!((45..=50).contains(&used), "the intake closed at {used} % of the account");
@@ -469,8 +472,7 @@ fn results_for_a_slow_broker_close_the_intake_early() {
 fn a_node_that_takes_nothing_in_says_why_and_folds_seldom() {
     let mut bench = with_stalled_broker(64 * 1024);
     while is_open(&mut bench) {
-        bench.send(&address("test/a", "x"), "out");
-        bench.live();
+        overfill_outbox(&mut bench);
     }
     let closed = bench.status(0).intake_closed.unwrap();
     assert_eq!((closed.why.as_str(), closed.since_ms), ("records", bench.now.as_millis()));

@@ -506,12 +506,12 @@ fn an_output_that_waits_for_the_clock_does_not_pause_the_functions() {
 }
 
 #[test]
-fn functions_cannot_outrun_a_connected_broker_by_using_several_outputs() {
+fn results_that_outrun_a_connected_broker_through_several_outputs_wait_in_order() {
     let mut plant = start(&yaml(DEFAULT));
     for round in 0..7 {
         call(&mut plant, round * 100..(round + 1) * 100);
     }
-    assert!(plant.bench.status(0).messages_waiting > 0);
+    assert_eq!(plant.bench.status(0).messages_waiting, 0);
     plant.reconnect();
     assert_eq!(heard(&plant), Vec::from_iter(0..700));
 }

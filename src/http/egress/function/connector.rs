@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use embassy_time::{Duration, Instant};
+use embassy_time::Instant;
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, DeadLetterKind};
 use fogfun_core::backoff::ticks;
@@ -167,11 +167,6 @@ impl FunctionEgress {
         self.now < self.expiry.held_until()
     }
 
-    /// When the running call begins to count as slow.
-    fn slow_at(&self) -> Option<Instant> {
-        self.queue.running_since().map(|began| began + SLOW_CALL)
-    }
-
     /// When the running call begins to count as hung.
     fn hung_at(&self) -> Option<Instant> {
         self.queue.running_since().map(|began| began + ticks(self.config.timeout))
@@ -218,7 +213,7 @@ impl Connector for FunctionEgress {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let stop = self.stop.into_iter().flat_map(|stop| [stop.last_start, stop.deadline]);
-        let changes = stop.chain([self.expiry.held_until()]).chain(self.slow_at()).chain(self.hung_at());
+        let changes = stop.chain([self.expiry.held_until()]).chain(self.hung_at());
         let next_start = if self.may_start() { self.queue.next_start() } else { None };
         changes.filter(|at| self.now < *at).chain(next_start).chain(self.expiry.poll_timeout()).min()
     }
@@ -271,8 +266,7 @@ impl Connector for FunctionEgress {
 
     fn condition(&self) -> ConnectorCondition {
         let bytes = self.unfinished_bytes + self.outbox.memory_bytes();
-        let is_slow = self.slow_at().is_some_and(|at| at <= self.now);
-        let is_away = is_slow || self.queue.is_held_up() || self.waits_for_clock();
+        let is_away = self.is_hung() || self.queue.is_held_up() || self.waits_for_clock();
         let is_calling = self.queue.running_since().is_some() && !self.is_hung();
         let has_work = is_calling || self.unfinished > 0 && !is_away && self.may_start();
         ConnectorCondition {
@@ -286,13 +280,6 @@ impl Connector for FunctionEgress {
 
     fn unsent(&self) -> u64 {
         self.unfinished
-    }
-
-    /// The outbox has no limit on its records, but must keep to its share of memory even while the function
-    /// keeps returning. A record cannot move back to the backlog, so an outbox that a burst has filled would
-    /// keep the intake closed for as long as the function then hangs or fails.
-    fn room(&self) -> Option<usize> {
-        Some(usize::MAX)
     }
 
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
@@ -338,8 +325,3 @@ pub(super) fn record_of(envelope: &Envelope, message_id: MessageId) -> Result<Qu
     let record = QueuedRecord::new(BodyFormat::Single(PayloadFormat::Json), envelope, message_id, |_| None)?;
     if record.is_plain_json() { Ok(record) } else { Err(not_plain()) }
 }
-
-/// While the backlog grows, the worker pauses the senders for the running call. After this time it lets the
-/// backlog grow instead, so that a hung function stalls no object. A commit of a database on an SD card takes
-/// less.
-const SLOW_CALL: Duration = Duration::from_secs(1);

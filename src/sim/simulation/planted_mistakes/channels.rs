@@ -48,6 +48,7 @@ impl ChannelMistakes {
                 | ChannelItem::Post(_)
                 | ChannelItem::SessionUpdate(_)
                 | ChannelItem::Move(_)
+                | ChannelItem::Outrun(_)
                 | ChannelItem::CatchUp(_)
                 | ChannelItem::Migration(_) => {}
             }
