@@ -647,7 +647,7 @@ pub(super) struct Sim {
     #[argh(option)]
     pub(super) compute: Option<ComputeMode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, programs, schedules, downtime,
-    /// kafka, listener, lamps, http, questions, readings, sizes, bursts, order or database
+    /// kafka, listener, lamps, http, questions, readings, sizes, bursts, order, database or slow-peers
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

@@ -41,6 +41,7 @@ mod replicas;
 mod requests;
 mod routes;
 mod sessions;
+mod slow_peer;
 mod snapshot_restore;
 mod trace;
 mod wear;
@@ -146,6 +147,7 @@ pub struct Simulation {
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
     is_endpoint_slow: bool,
+    slow_peer: Option<slow_peer::SlowPeer>,
     replicas: Vec<replicas::Replica>,
     /// No process or replica falls sick before this time.
     next_sickness: Instant,
@@ -295,6 +297,7 @@ impl Simulation {
             clients: Vec::new(),
             endpoint: None,
             is_endpoint_slow: false,
+            slow_peer: None,
             replicas: Vec::new(),
             next_sickness: Instant::MIN,
             next_bad_luck: Instant::MIN,
@@ -486,7 +489,7 @@ impl Simulation {
     fn arrival(&mut self, pipe: PipeId) -> Instant {
         let delay = Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
         let last = self.pipes.get(&pipe).copied().unwrap_or(self.now);
-        let at = last.max(self.now + delay);
+        let at = last.max(self.now + delay + self.slowness_of(pipe));
         self.pipes.insert(pipe, at);
         at
     }

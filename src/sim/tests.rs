@@ -537,6 +537,12 @@ fn a_table_with_a_unique_key_gets_each_result_once_whatever_fails() {
 }
 
 #[test]
+fn a_slow_peer_of_any_kind_stops_no_other_object() {
+    holds(1, Workload::SlowPeers, seeds(80));
+    holds(3, Workload::SlowPeers, seeds(40));
+}
+
+#[test]
 fn each_broken_rule_of_an_output_to_a_function_is_found_by_a_seed_that_passes_without() {
     for (_, mistake) in PlantedMistake::NAMED.into_iter().filter(|(name, _)| name.starts_with("database-")) {
         found_and_passes_without(|seed| SimulationCase::planted(seed, mistake), "the rows of id ");

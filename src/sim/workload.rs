@@ -22,6 +22,7 @@
 //! | records come before overdue timers | a steady sensor raises no alarm; due times only rise |
 //! | damage gives no wrong result | every topic carries 1, 2, 3 …, and ends early only in a damaged group |
 //! | a hanging function stops no other | a third of the harmless records have their result within a second |
+//! | a slow peer stops no other object | a door counts all its records before the peer has half its results |
 //! | a downtime costs a device no command | each lamp gets 1, 2, 3 …, and a client that had left gets none |
 //! | a late cut loses only what it may | a crash spares readings that are old, or precede an awaited change |
 //! | a lower limit loses nothing | ids with a large state count on once it is raised, and others meanwhile |
@@ -53,6 +54,7 @@ mod readings;
 mod schedules;
 mod sick;
 mod sizes;
+mod slow_peers;
 mod timers;
 mod trees;
 
@@ -96,10 +98,12 @@ pub enum Workload {
     Order,
     /// Counters whose results reach a database through outputs to functions.
     Database,
+    /// A door beside meters whose results outrun a broker, a web service, a function or Kafka.
+    SlowPeers,
 }
 
 impl Workload {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -119,6 +123,7 @@ impl Workload {
         Self::Bursts,
         Self::Order,
         Self::Database,
+        Self::SlowPeers,
     ];
 
     pub fn name(self) -> &'static str {
@@ -142,6 +147,7 @@ impl Workload {
             Self::Bursts => "bursts",
             Self::Order => "order",
             Self::Database => "database",
+            Self::SlowPeers => "slow-peers",
         }
     }
 
@@ -155,6 +161,7 @@ impl Workload {
             Self::Counting => 150,
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
+            Self::SlowPeers => 40,
             Self::Growth | Self::Damage => 100,
             Self::Order | Self::Database => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
@@ -269,6 +276,7 @@ impl SimulationCase {
             Workload::Bursts => bursts::run(self, recorder),
             Workload::Order => order::run(self, recorder),
             Workload::Database => database::run(self, recorder),
+            Workload::SlowPeers => slow_peers::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
         Ok(PassedRun {

@@ -123,7 +123,7 @@ impl Simulation {
         let input = WorkerInput::DriverMessage { connector, message };
         self.schedule_for(
             board,
-            self.now,
+            self.now + self.slowness_for(connector),
             BoardEvent::Worker { worker: self.owner(board, connector), input },
         );
     }

@@ -25,6 +25,12 @@ pub(super) struct KafkaRoutes {
     down_until: Option<Instant>,
 }
 
+impl KafkaRoutes {
+    pub(super) fn connector_of(&self, link: u64) -> Option<ConnectorIndex> {
+        self.links.get(&link).map(|link| link.connector)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct KafkaLink {
     board: BoardIndex,

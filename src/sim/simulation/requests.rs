@@ -117,6 +117,7 @@ impl Simulation {
         let status = scripted.as_ref().map_or(status, |(status, _)| *status);
         if let Some(asker) = asker {
             let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
+            let at = at + self.slowness_for(asker.connector);
             let receipt = || Bytes::from([b"receipt for ", &request.body[..]].concat());
             let content = || scripted.map_or_else(receipt, |(_, body)| body.into());
             let reply = request.is_question().then(|| Reply::from_response(&response(status, content())));
