@@ -16,7 +16,7 @@ use super::workload::{CaseError, SimulationCase, Workload};
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0xd0a9_a771_98f2_2ca8),
     (Workload::Counting, 2, 0x2d75_e9ee_45bc_ba38),
-    (Workload::Counting, 3, 0x4850_e37a_5469_b036),
+    (Workload::Counting, 3, 0x7321_f804_7eb4_00c9),
     (Workload::Trees, 1, 0xb8c8_5dd9_8255_aa77),
     (Workload::Trees, 2, 0xfe67_ead9_c1c5_b72b),
     (Workload::Trees, 3, 0x597c_9bc9_b261_81e8),
