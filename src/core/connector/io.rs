@@ -186,7 +186,7 @@ pub enum ConnectorNotice {
     /// A worker's catch-up after a downtime has changed which timers and ticks are held back. Only that
     /// worker's connectors get this notice.
     Hold(TimerHold),
-    /// An egress is no longer [outrun](super::FunctionApi::take_outrun_egress). Only ingresses get this notice.
+    /// An egress is no longer [outrun](super::FunctionApi::take_outrun_egress). Only ingresses get this.
     CaughtUp { egress: ConnectorIndex },
     /// The worker's thread was stalled for seconds, so the records in its sockets may be old. Only that
     /// worker's connectors get this notice.
