@@ -188,7 +188,7 @@ const ANY_SYMPTOM: &str = "";
 /// The seeds to try first for mistakes that few seeds find quickly. An outdated entry only makes its test
 /// slow, and `tests/run-slow NAME -- --nocapture` prints the new seed.
 const LIKELY_SEEDS: &[(PlantedMistake, u64)] = &[
-    (PlantedMistake::ConnectsLate, 27),
+    (PlantedMistake::ConnectsLate, 39),
     (PlantedMistake::Defers(KeyKind::Retained), 8),
     (PlantedMistake::FiresBeforeRecords, 7),
     (PlantedMistake::HearsOldSession, 49),
