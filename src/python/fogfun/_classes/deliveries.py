@@ -17,7 +17,7 @@ from .._calls.context import CallContext
 from .._calls.errors import Reject, place_of_frame, refusal_from
 from .._codecs.codec import Codec, convert
 from .._codecs.unused import UNUSED, UnusedAttributes
-from .._serving import forks
+from .._serving import forks, stop
 from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
 from .declarations import Place
@@ -104,7 +104,8 @@ class Deliverer:
         self._receiver = receiver
         self._codec = codec
         self._running = threading.Lock()
-        self._batches: SimpleQueue[list[Delivery[Any]]] = SimpleQueue()
+        # `None` ends the thread.
+        self._batches: SimpleQueue[list[Delivery[Any]] | None] = SimpleQueue()
         self._errors: SimpleQueue[BaseException | None] = SimpleQueue()
         # A daemon, so that a hung function does not keep the program from ending.
         self._thread = threading.Thread(target=self._work, name=receiver.name, daemon=True)
@@ -124,6 +125,7 @@ class Deliverer:
         try:
             if self._thread.ident is None:
                 self._thread.start()
+                stop.end_at_stop(self._thread, lambda: self._batches.put(None))
             self._batches.put(batch)
             error = self._errors.get()
         finally:
@@ -152,8 +154,8 @@ class Deliverer:
         return Delivery(plain["key"], plain["id"], value)
 
     def _work(self) -> None:
-        while True:
-            error = self._call(self._batches.get())
+        for batch in iter(self._batches.get, None):
+            error = self._call(batch)
             if forks.is_child:
                 forks.end_child(error)
             self._errors.put(error)

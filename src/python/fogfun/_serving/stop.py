@@ -6,17 +6,21 @@
 from __future__ import annotations
 
 import atexit
+import gc
 import os
 import signal
 import sys
 import threading
+import time
+from typing import Callable
 
 from . import forks
 
 _STOPPING = threading.Lock()
 _FORKING_THREAD = threading.local()
 # Half of the time that the node leaves a program for its stop.
-_MULTIPROCESSING_SECONDS_MAX = 1
+_WAIT_SECONDS_MAX = 1
+_THREADS: dict[threading.Thread, Callable[[], None]] = {}
 
 
 def handle_sigterm() -> None:
@@ -28,6 +32,11 @@ def handle_sigterm() -> None:
 
     os.register_at_fork(before=_block_signal, after_in_parent=_restore_mask, after_in_child=_reset_in_child)
     signal.signal(signal.SIGTERM, _stop)
+
+
+def end_at_stop(thread: threading.Thread, ask_to_end: Callable[[], None]) -> None:
+    """Makes the stop end this running thread, so that Python closes what it keeps in a `threading.local`."""
+    _THREADS[thread] = ask_to_end
 
 
 def has_begun() -> bool:
@@ -51,20 +60,31 @@ def _stop(*_: object) -> None:
 
 
 def _run_handlers() -> None:
-    """Runs the handler of `multiprocessing` last, and only for a limited time.
+    """Runs the handler of `multiprocessing` last, and waits for it and for threads only for a limited time.
 
     The signal also kills the workers of a `Pool`. An idle one holds a lock, for which that handler then waits
-    for ever.
+    for ever. A thread may hang too, so the application's handlers come first.
     """
     end_children = getattr(sys.modules.get("multiprocessing.util"), "_exit_function", None)
     if end_children:
         atexit.unregister(end_children)
     atexit._run_exitfuncs()
 
+    deadline = time.monotonic() + _WAIT_SECONDS_MAX
+    ending = _THREADS.copy()
+    for ask_to_end in ending.values():
+        ask_to_end()
+
     if end_children:
-        thread = threading.Thread(target=end_children, daemon=True)
-        thread.start()
-        thread.join(_MULTIPROCESSING_SECONDS_MAX)
+        children = threading.Thread(target=end_children, daemon=True)
+        children.start()
+        children.join(deadline - time.monotonic())
+
+    for thread in ending:
+        thread.join(deadline - time.monotonic())
+    if ending:
+        # A connection of `sqlite3` is part of a reference cycle, so only a collection closes it.
+        gc.collect()
 
 
 def _block_signal() -> None:

@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -58,12 +59,29 @@ while sys.pool._inqueue._rlock.acquire(False):
     sys.pool._inqueue._rlock.release()
     time.sleep(0.01)
 """
+# Calls an output's function, which keeps a connection to SQLite.
+OUTPUT = """
+import contextlib, sqlite3
+from tests.classes.test_deliveries import SALE, Message, serving
+
+kept = threading.local()
+
+def write(sales):
+    kept.db = db = sqlite3.connect("shop.db")
+    db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF; CREATE TABLE sales AS SELECT 7")
+    ENDING
+
+def deliver(handle=serving(write)):
+    with contextlib.suppress(fogfun.Reject):
+        handle(Message(SALE))
+"""
 
 
 class Stop(unittest.TestCase):
     def start(self, last_lines: str = SERVE) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
         self.program = subprocess.Popen(
             [sys.executable, "-Bc", f"{PROGRAM}signal.alarm({PATIENCE_SECONDS})\n{last_lines}"],
             cwd=folder.name,
@@ -127,6 +145,24 @@ class Stop(unittest.TestCase):
         with self.program:
             self.expect("released")
         self.assertEqual(code, -signal.SIGTERM)
+
+    def test_the_connection_that_an_output_keeps_is_closed(self) -> None:
+        for ending in ["pass", "raise ValueError()"]:
+            with self.subTest(ending):
+                self.start(OUTPUT.replace("ENDING", ending) + SERVE)
+                self.call("deliver()")
+                self.assertTrue((self.folder / "shop.db-wal").exists())
+
+                self.assert_stops("released\nfinished")
+                self.assertEqual([file.name for file in self.folder.glob("shop.*")], ["shop.db"])
+                with contextlib.closing(sqlite3.connect(self.folder / "shop.db")) as db:
+                    self.assertEqual(db.execute("SELECT * FROM sales").fetchall(), [(7,)])
+
+    def test_the_program_stops_although_the_function_of_an_output_hangs(self) -> None:
+        self.start(OUTPUT.replace("ENDING", "print('called', flush=True); threading.Event().wait()") + SERVE)
+        self.node.sendall(request("deliver()"))
+        self.expect("called")
+        self.assert_stops("released\nfinished")
 
     def test_the_application_keeps_its_own_signal_handler(self) -> None:
         self.start(f"signal.signal(signal.SIGTERM, lambda *_: os._exit(7))\n{SERVE}")
