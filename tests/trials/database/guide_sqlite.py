@@ -1,10 +1,11 @@
-"""Tests the guide's code for SQLite: power cuts, times, refused rows, and a file that changes under it.
+"""Tests the guide's code for SQLite: power cuts, times, refused rows, stops, and a file that changes.
 
 `guide` beside it starts it, with the binary as its argument.
 """
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 
@@ -58,7 +59,7 @@ def try_times(garage: Garage, _: Card) -> None:
     garage.leave("retried", 5)
     until("both records have failed", lambda: garage.ask("dlq", "list").count("gate/retried/") == 2)
 
-    # SQLite's form has whole seconds.
+    # `datetime` gives whole seconds.
     time.sleep(1)
     [limit] = sql(bed, "SELECT datetime('now')")
     time.sleep(1)
@@ -67,9 +68,14 @@ def try_times(garage: Garage, _: Card) -> None:
     book(garage, "late")
     until("the table has all rows", lambda: len(cars(bed)) == 4)
 
-    recent = sql(bed, f"SELECT car FROM events WHERE time > '{limit}' AND time <= datetime('now')")
+    is_recent = f"time > '{limit}' AND time < datetime('now', '+1 second')"
+    recent = sql(bed, f"SELECT car FROM events WHERE {is_recent}")
     assert recent == ["late"], f"the events since {limit} are {recent}: {sql(bed, 'SELECT * FROM events')}"
     claim("times compare with those of SQLite's functions, and a retried record keeps its time")
+
+    times = sql(bed, "SELECT time FROM events")
+    assert all(re.fullmatch(r"[\d-]{10} [\d:]{8}\.\d{3}", it) for it in times), f"the times are {times}"
+    claim("each time has milliseconds")
 
 
 def try_huge_number(garage: Garage, _: Card) -> None:
@@ -104,9 +110,33 @@ def try_other_files(garage: Garage, _: Card) -> None:
     claim("the next row reaches a file that was restored, replaced or deleted; a moved file keeps its rows")
 
 
+def try_clean_stops(garage: Garage, _: Card) -> None:
+    bed = garage.bed
+
+    def stop_and_run(command: str) -> None:
+        garage.process.terminate()
+        assert garage.process.wait() == 0
+        files = [file.name for file in bed.directory.glob(f"{FILE}*")]
+        assert files == ["garage.db"], f"a clean stop has left {files}"
+        bed.run("sh", "-c", command).check_returncode()
+        garage.start()
+
+    book(garage, "archived")
+    stop_and_run(f"mv {FILE} card/archive.db")
+    assert cars(bed, "card/archive.db") == ["archived"]
+
+    book(garage, "replaced")
+    garage.leave("refused", -5)
+    garage.await_dead_letters(1)
+    stop_and_run(f"cp card/archive.db {FILE}")
+    book(garage, "next")
+    assert cars(bed) == ["archived", "next"], f"the table has {cars(bed)}"
+    claim("after a clean stop, the file alone has all rows, and can be moved or replaced")
+
+
 def main(program: str) -> None:
     code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
-    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files]:
+    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops]:
         with Bed() as bed, Card(bed, "card") as card:
             bed.run("ip", "link", "set", "lo", "up").check_returncode()
             trial(Garage(bed, program, code, [f"DATABASE={FILE}"]), card)
