@@ -23,6 +23,7 @@ from .._codecs.unused import UNUSED, UnusedAttributes
 from .._values.plain import state_tree_json
 from .._values.states import JSON_TYPE
 from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
+from .constants import without_constants
 from .declarations import to_timedelta
 from .outputs import Entities, Output, bind
 
@@ -192,9 +193,10 @@ class StoredField:
             self._store(instance, self._state, self._pack_with_unused(instance, value))
         else:
             self._store(instance, self._state, self.pack(value))
-        instance.__dict__[self._attribute] = value
         if self.is_json:
+            value = without_constants(value, type(instance))
             instance.__dict__[self._snapshot] = _snapshot(value)
+        instance.__dict__[self._attribute] = value
 
     def clear(self, instance: Any) -> None:
         self._store(instance, self._state, None)
