@@ -142,11 +142,12 @@ impl NodeBuilder {
 
         let review = file.complete(Review::default(), &data);
         review.warnings().for_each(|warning| log::warn!("{warning}"));
+        application.edits = file.edits(&review);
         // If the directory is locked, another node runs there, so do not overwrite its stored schema.
-        if let Some(declarations) = review.declarations
+        if let Some(declarations) = review.declarations_of_node()
             && !admin::is_locked(&data)
         {
-            keep_declarations(&data, &declarations).map_err(|error| error.to_string())?;
+            keep_declarations(&data, declarations).map_err(|error| error.to_string())?;
         }
 
         if is_of_first_version(&data) {

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use fogfun_core::admin::Migration;
 use fogfun_disk::files::become_owner;
+use fogfun_objects::edits::UNCONFIRMED_KEY;
 use serde_json::{Map, Value};
 
 use super::print_error;
@@ -28,19 +29,22 @@ pub(super) fn follow(data: &Path, migration: &Migration) {
 fn rewrite(data: &Path, migration: &Migration) -> Result<(), Box<dyn Error>> {
     // Only applications of Python classes or Rust objects have stored declarations.
     let Ok(text) = kept_declarations(data) else { return Ok(()) };
-    let mut declarations = serde_json::from_str(&text)?;
-    apply(migration, &mut declarations);
+    let mut declarations: Value = serde_json::from_str(&text)?;
+    for key in ["classes", UNCONFIRMED_KEY] {
+        if let Some(Value::Object(classes)) = declarations.get_mut(key) {
+            apply(migration, classes);
+        }
+    }
     become_owner(data)?;
     Ok(keep_declarations(data, &format!("{declarations}\n"))?)
 }
 
-fn apply(migration: &Migration, declarations: &mut Value) {
-    let Some(Value::Object(classes)) = declarations.get_mut("classes") else { return };
+fn apply(migration: &Migration, classes: &mut Map<String, Value>) {
     let Some(name) = &migration.name else {
         return move_entry(classes, &migration.function_type, migration);
     };
     let Some(class) = classes.get_mut(&migration.function_type) else { return };
-    for part in ["fields", "windows", "window_types"] {
+    for part in ["fields", "windows", "window_types", "reducers", "tables"] {
         if let Some(Value::Object(states)) = class.get_mut(part) {
             move_entry(states, name, migration);
         }
@@ -52,7 +56,8 @@ fn apply(migration: &Migration, declarations: &mut Value) {
 fn move_entry(entries: &mut Map<String, Value>, name: &str, migration: &Migration) {
     if let Some(entry) = entries.remove(name)
         && let Some(rename) = migration.rename()
+        && entries.get(&rename.to).is_none_or(Value::is_null)
     {
-        entries.entry(rename.to).or_insert(entry);
+        entries.insert(rename.to, entry);
     }
 }

@@ -41,6 +41,7 @@ use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::replica_options::use_replicas;
 use super::start_check::try_programs;
+use super::suspected_renames::refuse_for_install;
 use super::{Exit, Failure, print, print_error, wiring};
 use crate::loading::board::fit_to_hardware;
 use crate::loading::module_file::{ModuleFile, OBJECTS_MARK};
@@ -66,6 +67,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     if is_under_dev() {
         application.specification.allow_breakpoints();
         application.specification.use_own_client_ids();
+    } else {
+        application.edits = file.edits(&review);
     }
     use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
     if arguments.for_dry_run {
@@ -92,7 +95,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     // must not be replaced.
     if !is_under_dev() && !admin::is_locked(&data) {
         review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
-        keep_declarations(&data, &review);
+        keep_declarations(&data, review.declarations_of_node());
     }
 
     let compute = compute::ComputeOptions { mode: arguments.compute, module_text: text };
@@ -239,6 +242,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         return Ok(Exit::Done);
     }
 
+    refuse_for_install(&review, &arguments.data)?;
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application, &review);
     check_tls(&application)?;

@@ -77,6 +77,16 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
+/// Counts the ids that have this state of a function type, or any of its states.
+pub(super) fn count_ids(data: &Path, function_type: &str, name: Option<&str>) -> Result<u64, Failure> {
+    let migration = Migration {
+        function_type: function_type.to_owned(),
+        name: name.map(str::to_owned),
+        action: Action::Count,
+    };
+    Ok(run(data, &migration)?.found.ids)
+}
+
 /// Returns the command that removes the objects, if the migration is about all states of a class.
 fn command_for_objects(data: &Path, migration: &Migration) -> Option<String> {
     if migration.name.is_some() || class_of(data, &migration.function_type).is_none() {

@@ -66,6 +66,7 @@ mod start_check;
 mod state;
 mod stateless;
 mod status;
+mod suspected_renames;
 mod table;
 mod temporary;
 mod terminal;

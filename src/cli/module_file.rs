@@ -65,8 +65,8 @@ impl ModuleFile {
 
 /// Stores the declarations of the code that runs on `data`. If that fails, only the warnings about the next
 /// edit are lost.
-pub(super) fn keep_declarations(data: &Path, review: &Review) {
-    if let Some(declarations) = &review.declarations
+pub(super) fn keep_declarations(data: &Path, declarations: Option<&str>) {
+    if let Some(declarations) = declarations
         && let Err(error) = review::keep_declarations(data, declarations)
     {
         print_error(&format!(

@@ -72,6 +72,9 @@ pub trait Wiring: FunctionSource + Send + Sync {
     /// The renames of states and function types that the module declares.
     fn renames(&self) -> Vec<Rename>;
 
+    /// The function types that must wait from the start, because their state seems renamed.
+    fn held_types(&self) -> Vec<TypeName>;
+
     fn when_full(&self) -> DeadLetterOverflowPolicy;
 }
 

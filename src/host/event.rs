@@ -8,6 +8,7 @@ use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminAnswer, AdminRequest, AlarmKind, EventText};
 use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, DriverMessage};
+use fogfun_core::value::TypeName;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_engine::RoutedInput;
 use fogfun_process::inbox::Inbox;
@@ -29,6 +30,8 @@ pub enum ShellEvent {
     },
     /// An input for a state machine, from a task or from the store's thread.
     Deliver(RoutedInput),
+    /// From now on, exactly these function types wait because their state seems renamed.
+    Hold(Vec<TypeName>),
     /// An output of the cluster thread.
     Member(MemberOutput),
     /// A broker connection was opened or closed.

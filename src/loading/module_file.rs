@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use fogfun_disk::files::read_small_text;
-use fogfun_module::{EmbeddedModuleYaml, PythonApp, UserDocumentFacts};
+use fogfun_module::{CodeEdits, EmbeddedModuleYaml, PythonApp, UserDocumentFacts};
 
 use super::review::Review;
 
@@ -92,6 +92,15 @@ impl ModuleFile {
         review.add(self.objects.clone().unwrap_or_default());
         review.compare(data, &self.own_documents.renames);
         review
+    }
+
+    /// Returns what a node needs to hold the classes whose state seems renamed. `None` without classes.
+    pub(crate) fn edits(&self, review: &Review) -> Option<CodeEdits> {
+        self.has_wiring().then(|| CodeEdits {
+            suspects: review.suspects.clone(),
+            renames: self.own_documents.renames.clone(),
+            declarations_of_rust: self.objects.as_ref().and_then(|objects| objects.declarations.clone()),
+        })
     }
 
     /// Prefers a `module.yaml` in the same directory that refers to this Python file, because the module has

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::objects::Declarations;
 use fogfun_disk::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
 use fogfun_module::REVIEW_MARK;
+use fogfun_objects::edits;
 use serde::Deserialize;
-use serde_json::Value;
 
 /// What an application of classes or objects reports about its own code. Each finding is a complete message
 /// for the user, with its source line and a remedy.
@@ -29,6 +30,12 @@ pub(crate) struct Review {
     pub(crate) unserved: Vec<String>,
     /// Warnings about what the code changes since the stored declarations will do to the stored data.
     pub(crate) changes: Vec<String>,
+    /// The stored names that seem renamed since the stored declarations.
+    #[serde(skip)]
+    pub(crate) suspects: Vec<SuspectedRename>,
+    /// The declarations, with the earlier form of the classes that `suspects` hold.
+    #[serde(skip)]
+    pub(crate) with_held_classes: Option<String>,
     /// Further warnings about the code, such as those about unused values.
     pub(crate) unused_values: Vec<String>,
     /// Pairs of egress id and topic, for topics with placeholders that the code fills from keyword arguments
@@ -51,11 +58,16 @@ impl Review {
         self.changes.iter().chain(&self.unused_values)
     }
 
+    /// The declarations that a node must store if it holds the classes whose state seems renamed.
+    pub(crate) fn declarations_of_node(&self) -> Option<&str> {
+        self.with_held_classes.as_deref().or(self.declarations.as_deref())
+    }
+
     /// Merges the findings and declarations of the Rust objects into those of the Python application.
     /// `wiring` is not changed.
     pub(crate) fn add(&mut self, objects: Self) {
         self.declarations = match (self.declarations.take(), objects.declarations) {
-            (Some(python), Some(rust)) => Some(joined_declarations(&python, &rust)),
+            (Some(python), Some(rust)) => Some(edits::joined(&python, &rust)),
             (python, rust) => python.or(rust),
         };
         self.unserved.extend(objects.unserved);
@@ -68,30 +80,24 @@ impl Review {
         let Some(now) = &self.declarations else { return };
         let compared = match kept_declarations(data) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return,
-            before => before.and_then(|before| Ok(fogfun_objects::edits::warnings(&before, now, renames)?)),
+            before => before.and_then(|before| Ok(edits::compare(&before, now, renames)?)),
         };
-        // A damaged file must not keep the application from starting.
-        self.changes.extend(compared.unwrap_or_else(|error| {
-            let path = data.join(Declarations::FILE_NAME);
-            let what = format!("cannot compare the code with {}", path.display());
-            vec![format!("{what}, so check yourself that stored fields still fit the code: {error}")]
-        }));
-    }
-}
-
-/// Merges two JSON declarations. A Rust object replaces a Python class of the same name, which is only a stub
-/// for calls from Python.
-fn joined_declarations(python: &str, rust: &str) -> String {
-    let [mut joined, rust] =
-        [python, rust].map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
-    for (key, of_rust) in rust.as_object().into_iter().flatten() {
-        match (joined.get_mut(key), of_rust.clone()) {
-            (Some(Value::Object(entries)), Value::Object(more)) => entries.extend(more),
-            (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
-            _ => {}
+        match compared {
+            Ok(comparison) => {
+                self.changes.extend(comparison.warnings);
+                self.suspects = comparison.suspects;
+                self.with_held_classes = Some(comparison.to_keep);
+            }
+            // A damaged file must not keep the application from starting.
+            Err(error) => {
+                let path = data.join(Declarations::FILE_NAME);
+                let what = format!("cannot compare the code with {}", path.display());
+                self.changes.push(format!(
+                    "{what}, so check yourself that stored fields still fit the code: {error}"
+                ));
+            }
         }
     }
-    format!("{joined}\n")
 }
 
 /// Returns the declarations of the code that last ran on `data`.

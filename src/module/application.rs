@@ -33,7 +33,7 @@ mod handlers;
 mod objects;
 mod wiring;
 
-pub use objects::{EmbeddedModuleYaml, RustObjectsDescription};
+pub use objects::{CodeEdits, EmbeddedModuleYaml, RustObjectsDescription};
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
 /// ingresses and egresses.
@@ -156,6 +156,8 @@ pub struct Application {
     pub is_dry: bool,
     /// The reasons why the application cannot move to Flink. Filled only if the module has a Flink document.
     pub flink_incompatibilities: Vec<String>,
+    /// `None` unless the node holds the classes whose state seems renamed. Under `dev` it does not.
+    pub edits: Option<CodeEdits>,
 }
 
 impl Deref for Application {

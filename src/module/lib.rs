@@ -32,7 +32,7 @@ mod specification;
 mod translate;
 pub mod users;
 
-pub use application::{Application, EmbeddedModuleYaml, Module, RustObjectsDescription};
+pub use application::{Application, CodeEdits, EmbeddedModuleYaml, Module, RustObjectsDescription};
 pub use board::{AUTO_BOARD, BOARD_NAMES, BoardProfile};
 pub use endpoint::EndpointSecrets;
 pub use error::{LoadError, LoadErrors};

@@ -4,7 +4,7 @@
 //! of Python. The same JSON has the key `objects` for the CLI and the live page; `src/core/admin/objects.rs`
 //! reads that key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ pub(crate) struct Declarations {
     pub(crate) dataclasses: Structs,
     /// The function types that are not classes.
     pub(crate) functions: Vec<String>,
+    /// The earlier form of the classes that wait: see `edits/kept.rs`.
+    #[serde(skip_serializing)]
+    pub(crate) unconfirmed: BTreeMap<String, Option<DeclaredClass>>,
 }
 
 #[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
@@ -51,11 +54,19 @@ pub(crate) struct DeclaredClass {
     pub(crate) windows: BTreeMap<String, bool>,
     /// The result type of each state of windows with `reduce`. Only Rust declares it.
     pub(crate) window_types: BTreeMap<String, Shape>,
+    /// A checksum of the code of each `reduce`, by the state of its windows. Only Python declares it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) reducers: BTreeMap<String, u32>,
     /// The tables and buffers of an object in Rust, by the name of the state that stores each.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tables: BTreeMap<String, DeclaredTable>,
     /// The class's methods, by the name under which their calls are stored.
     pub(crate) methods: BTreeMap<String, DeclaredMethod>,
+    /// The topics whose records the class's methods handle.
+    pub(crate) topics: BTreeSet<String>,
+    /// The dataclasses of the earlier form of a class, which replace those of the application.
+    #[serde(skip_serializing)]
+    pub(crate) dataclasses: Option<Structs>,
 }
 
 #[derive(Serialize, Deserialize)]

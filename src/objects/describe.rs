@@ -6,7 +6,7 @@ use fogfun_core::admin::objects as for_operator;
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::{Map, Value, json};
 
-use crate::class::{Method, Parameter, Role, TableConstant};
+use crate::class::{InputKind, Method, Parameter, Role, TableConstant};
 use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, DeclaredTable, Language,
     VERSION,
@@ -25,7 +25,7 @@ pub(crate) fn declarations(settings: &AppSettings, all: &[&ServedClass], structs
         place: settings.place.clone(),
         classes: all.iter().map(|served| (name_of(served), describe_class(served))).collect(),
         dataclasses: structs,
-        functions: Vec::new(),
+        ..Declarations::default()
     });
     let objects = all.iter().map(|served| (name_of(served), json!(class_for_operator(served))));
     declarations["objects"] = objects.collect::<Map<_, _>>().into();
@@ -44,6 +44,11 @@ fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredCl
         ..DeclaredClass::default()
     };
     for method in &class.methods {
+        for input in &method.inputs {
+            if let InputKind::Topic(topic, _) = input.kind {
+                declared.topics.insert(topic.to_owned());
+            }
+        }
         if let Some(Parameter { role: Role::Window(state, own_type), shape, .. }) = method.parameters.first()
         {
             declared.windows.insert(state.to_string(), own_type.is_some());

@@ -3,38 +3,52 @@
 //! Only declarations are compared, so each warning says what happens if such data is stored. A warning
 //! begins with the line of the new code, and its remedy is in the language of that code.
 
+mod kept;
 mod parameters;
+mod suspects;
 mod types;
 mod wording;
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::SuspectedRename;
+pub use kept::{UNCONFIRMED_KEY, confirmed, joined};
 use types::TypeComparison;
 
 use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredTable, VERSION,
 };
+use crate::shape::Structs;
 
 /// The `spec` of a rename in `module.yaml`.
 pub type Rename = BTreeMap<String, String>;
 
-/// Returns a warning for each edit that harms stored data. Both texts are declarations in JSON.
-pub fn warnings(before: &str, now: &str, renames: &[Rename]) -> Result<Vec<String>, serde_json::Error> {
+/// What an edit of the code means for the stored data.
+pub struct Comparison {
+    /// A warning for each edit that harms stored data.
+    pub warnings: Vec<String>,
+    pub suspects: Vec<SuspectedRename>,
+    /// The declarations that a node must keep if it holds the classes of `suspects`.
+    pub to_keep: String,
+}
+
+/// Compares the declarations that a node has kept with those of the new code. Both texts are JSON.
+pub fn compare(before: &str, now: &str, renames: &[Rename]) -> Result<Comparison, serde_json::Error> {
     if serde_json::from_str::<serde_json::Value>(before)?["version"] != VERSION {
-        return Ok(Vec::new());
+        return Ok(Comparison { warnings: Vec::new(), suspects: Vec::new(), to_keep: now.to_owned() });
     }
-    let edit = DeclarationChange {
-        before: &serde_json::from_str(before)?,
-        now: &serde_json::from_str(now)?,
-        renames,
-    };
+    let edit =
+        DeclarationChange { before: &kept::last_run(before)?, now: &serde_json::from_str(now)?, renames };
+
     let mut warnings = Vec::new();
     for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.check_class(former, class)) {
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }
     }
-    Ok(warnings)
+
+    let suspects = edit.suspects();
+    Ok(Comparison { warnings, to_keep: edit.to_keep(now, &suspects)?, suspects })
 }
 
 struct DeclarationChange<'a> {
@@ -90,19 +104,37 @@ impl DeclarationChange<'_> {
         rename.and_then(|rename| rename.get("function")).map_or(former, String::as_str)
     }
 
-    fn describe_lost_class(&self, former: &str, before: &DeclaredClass) -> String {
+    fn dataclasses_of<'a>(&'a self, before: &'a DeclaredClass) -> &'a Structs {
+        before.dataclasses.as_ref().unwrap_or(&self.before.dataclasses)
+    }
+
+    fn new_classes(&self) -> impl DoubleEndedIterator<Item = (&String, &DeclaredClass)> {
         let is_taken =
             |name: &str| self.before.classes.keys().any(|old| old == name || self.present_type(old) == name);
-        let new = self.now.classes.iter().filter(|(name, _)| !is_taken(name)).map(|(_, class)| class);
-        let heir = new.rev().max_by_key(|class| likeness(before, class));
+        self.now.classes.iter().filter(move |(name, _)| !is_taken(name))
+    }
+
+    fn describe_lost_class(&self, former: &str, before: &DeclaredClass) -> String {
+        let heir =
+            self.new_classes().map(|(_, class)| class).rev().max_by_key(|class| likeness(before, class));
+        let (place, what, remedy) = self.lost_class(former, before, heir);
+        gone(place, &what, "its stored fields, timers and messages would be left behind", &remedy)
+    }
+
+    /// Returns the line to edit, the words for what is gone, and what to write there to keep the stored name.
+    fn lost_class<'a>(
+        &'a self,
+        former: &str,
+        before: &DeclaredClass,
+        heir: Option<&'a DeclaredClass>,
+    ) -> (&'a str, String, String) {
         let language = heir.map_or(self.now.language, |heir| heir.language);
-        let harm = "its stored fields, timers and messages would be left behind";
         if let Some(namespace) = language.lost_application(former, &self.now.name) {
             let what = format!("the application `{namespace}`");
-            return gone(&self.now.place, &what, harm, &format!("write `App(\"{namespace}\")`"));
+            return (&self.now.place, what, format!("write `App(\"{namespace}\")`"));
         }
         let place = heir.map_or(&self.now.place, |heir| &heir.place);
-        gone(place, &language.class(&before.name, former), harm, &language.keep_class(former))
+        (place, language.class(&before.name, former), language.keep_class(former))
     }
 }
 
@@ -258,7 +290,12 @@ impl ClassComparison<'_> {
 
     fn comparison<'a>(&'a self, remedy: &'a str) -> TypeComparison<'a> {
         let languages = [self.before.language, self.now.language];
-        TypeComparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, languages, remedy)
+        TypeComparison::new(
+            self.edit.dataclasses_of(self.before),
+            &self.edit.now.dataclasses,
+            languages,
+            remedy,
+        )
     }
 }
 

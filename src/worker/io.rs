@@ -48,6 +48,8 @@ pub enum WorkerInput {
     DriverMessage { connector: ConnectorIndex, message: DriverMessage },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
+    /// From now on, exactly these function types wait because their state seems renamed.
+    Hold(Vec<TypeName>),
     /// An admin request. Answered once by [`ShellRequest::Admin`], when the answer's content is committed.
     Admin { request: u64, admin_request: AdminRequest },
     /// Commits fail, so the answer to this request must not wait for one.

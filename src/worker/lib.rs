@@ -490,6 +490,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.end_operation(now, operation, outcome);
                 self.operations.begin(&mut self.outputs);
             }
+            WorkerInput::Hold(types) => {
+                self.with_migrator(now, |migrator, context| migrator.hold(context, types))
+            }
             WorkerInput::Admin { request, admin_request } => self.handle_admin(now, request, admin_request),
             WorkerInput::AnswerNow { request } => self.outputs.release_answer(request),
         }

@@ -44,6 +44,7 @@ use fogfun_core::state::migration::{
     FORMER_NAMES_KEY, MIGRATION_KEY, MigrationStage, decode_former_names, decode_migration,
     encode_former_names, encode_migration, is_migration_key,
 };
+use fogfun_core::value::TypeName;
 use plan::MigrationPlan;
 use renames::Renames;
 pub(super) use sweep::MigrationContext;
@@ -128,6 +129,7 @@ impl Migrator {
             return;
         }
         self.renames.declare(context.config.renames.clone());
+        self.renames.set_suspected(context.config.application.held_types());
         for rename in &context.config.renames {
             if rename.present_type().is_some_and(|new| context.config.application.is_in_program(&new)) {
                 self.renames.set_name_check(rename, NameCheck::Unanswered);
@@ -156,6 +158,17 @@ impl Migrator {
         check: NameCheck,
     ) {
         self.renames.set_name_check(&context.config.renames[index], check);
+        self.apply_holds(context);
+    }
+
+    /// Replaces the function types that wait because their state seems renamed.
+    pub(super) fn hold(&mut self, context: &mut MigrationContext<'_, impl BaseRead>, types: Vec<TypeName>) {
+        if !context.phase.has_left() && self.renames.set_suspected(types) {
+            self.apply_holds(context);
+        }
+    }
+
+    fn apply_holds(&mut self, context: &mut MigrationContext<'_, impl BaseRead>) {
         context.instances.set_redirections(self.renames.redirections());
         // Resume the paused functions, unless a migration is running, which resumes them when it ends.
         if !context.instances.has_migration_pause() {

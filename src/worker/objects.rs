@@ -156,7 +156,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Some(OLDER_BOARD)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
             Some("the node is not accepting messages right now")
-        } else if self.instances.pauses_or_redirects() {
+        } else if self.instances.migrates_or_redirects()
+            || self.instances.is_paused_for_migration(function_type)
+        {
             Some("states are being renamed or deleted")
         } else {
             None

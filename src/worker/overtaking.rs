@@ -122,7 +122,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Fires timers that are due by `until_ms` although earlier ones wait, and schedules the next search.
     pub(super) fn overtake_timers(&mut self, now: Instant, until_ms: u64) {
         // During a rename, two function types feed the same mailboxes.
-        if self.instances.pauses_or_redirects() || self.connectors.phase().has_left() {
+        if self.instances.migrates_or_redirects() || self.connectors.phase().has_left() {
             return;
         }
 

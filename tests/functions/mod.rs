@@ -14,6 +14,7 @@ mod examples;
 mod flink;
 mod frames;
 mod hangs;
+mod held_classes;
 pub(crate) mod objects;
 mod page;
 mod processes;

@@ -9,6 +9,7 @@ mod nodes;
 mod questions;
 mod repeats;
 mod storage;
+mod suspected_renames;
 mod tables;
 mod twins;
 

@@ -94,16 +94,21 @@ impl Stage {
     }
 
     pub(super) fn post(&self, address: &str, headers: &str, text: &str) -> String {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        stream.set_read_timeout(Some(2 * WAIT_MAX)).unwrap();
-        let request = format!(
-            "POST /home/{address} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
-             content-type: text/plain\r\ncontent-length: {}\r\n{headers}\r\n{text}",
-            text.len()
-        );
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
+        post(self.port, address, headers, text)
     }
+}
+
+/// Posts a text to `home/<address>`, and returns the whole response.
+pub(super) fn post(port: u16, address: &str, headers: &str, text: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(2 * WAIT_MAX)).unwrap();
+    let request = format!(
+        "POST /home/{address} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+             content-type: text/plain\r\ncontent-length: {}\r\n{headers}\r\n{text}",
+        text.len()
+    );
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }

@@ -15,7 +15,7 @@ const INSTALL: &str = "venv/bin/fogfun install 'mein Büro' --root root";
 /// The command that systemd would run before the first start, with the drop-in's `PATH`.
 const START_CHECK: &str = r#"
     setting() { sed -n "s/^$1=//p" root/opt/fogfun/*/trial.conf | sed "s|/opt/|$PWD/root/opt/|g"; }
-    env -i "$(setting Environment)" FOGFUN_BOARD=generic sh -c "$(setting ExecStartPre)""#;
+    env -i $(setting Environment) FOGFUN_BOARD=generic sh -c "$(setting ExecStartPre)""#;
 
 #[test]
 fn an_installed_application_needs_nothing_of_its_folder() {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use fogfun_core::admin::sentences::serves_classes;
-use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttribute, UnusedStates};
+use fogfun_core::admin::{
+    Action, Migration, NameCheck, RenameStatus, SuspectedRename, UnusedAttribute, UnusedStates,
+};
 
 use super::{AlarmKind, Problem, Status, because};
 
@@ -16,8 +18,15 @@ pub(super) fn check_states(status: &Status) -> Vec<Problem> {
             problems.push(describe_rename(status, rename));
         }
     }
+    let suspects = &status.node.suspected_renames;
+    for suspect in suspects {
+        problems.push(Problem::new(AlarmKind::MigrationUnfinished, suspect.text(), SuspectedRename::ADVICE));
+    }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     for unused in &status.node.unused_states {
+        if suspects.iter().any(|it| it.former() == (&unused.function_type, unused.name.as_deref())) {
+            continue;
+        }
         // The advice differs for Python classes. A node that uses `--replicas` lists no programs, so also
         // check the program that is recorded with the states.
         problems.push(describe_unused(

@@ -1,5 +1,7 @@
 //! Lists every problem that prevents a deployment, each with its remedy. It is pure.
 
+use fogfun_core::admin::SuspectedRename;
+use fogfun_core::admin::suspected_rename::StoredName;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_mqtt::listener::ListenerConfig;
 
@@ -9,7 +11,7 @@ use super::application::outline::ModuleSummary;
 use super::application::release::{ARCHITECTURES, ReleaseFiles};
 use super::application::sdk::PROTOBUF;
 use super::application::values::DEVICES_PASSWORD;
-use super::board::facts::{BoardFacts, ClusterRole};
+use super::board::facts::{BoardFacts, ClusterRole, active};
 use super::board::ssh::pasteable;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
@@ -41,12 +43,27 @@ pub(super) fn run(
         checks.machine(board);
     }
     checks.programs();
+    checks.problems.extend(refusals_of_renames(application, boards));
     settings.mode.backend().check(&mut checks);
     if checks.have_all_answered() {
         checks.cluster();
         checks.absence();
     }
     PreflightFindings { problems: checks.problems, removals: checks.removals }
+}
+
+/// Refuses each edit that seems to be a rename, unless the code returns to names that all have values.
+fn refusals_of_renames(application: &Application, boards: &[BoardFacts]) -> Vec<String> {
+    let status = active(boards).and_then(|board| board.node.status.as_ref());
+    let unused = status.map(|status| &status.node.unused_states[..]).unwrap_or_default();
+    let has_values = |name: StoredName<'_>| {
+        unused.iter().any(|it| (it.function_type.as_str(), it.name.as_deref()) == name)
+    };
+    // A status has no unused fields of objects in Rust. So a stored name that the code spells out is trusted
+    // here, and the node holds the class if that name is wrong.
+    let knows_fields = status.is_some() && application.package.is_none();
+    let returns = |it: &SuspectedRename| it.present().all(has_values) || it.is_spelled_out && !knows_fields;
+    application.suspects.iter().filter(|it| !returns(it)).map(SuspectedRename::refusal).collect()
 }
 
 /// Checks the application folder's environment variables, and that `--unset` names nothing that the folder
@@ -448,4 +465,52 @@ fn are_of_different_clusters(one: &BoardFacts, other: &BoardFacts) -> bool {
     let keys = one.secret("cluster-key").zip(other.secret("cluster-key"));
     let numbers = one.node.cluster.zip(other.node.cluster);
     keys.is_some_and(|(one, other)| one != other) || numbers.is_some_and(|(one, other)| one != other)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn problems_of(suspect: SuspectedRename, package: Option<&str>, unused: &Value) -> String {
+        let application = Application {
+            suspects: vec![suspect],
+            package: package.map(str::to_owned),
+            ..Application::default()
+        };
+        let mut board = BoardFacts::parse("a", "");
+        board.node.role = ClusterRole::Active;
+        board.node.status = Some(Box::new(json!({ "node": { "unused_states": unused } }).into()));
+        let settings = DeploySettings::default();
+        run(&settings, &application, &ReleaseFiles::default(), &[board]).problems.concat()
+    }
+
+    fn suspect() -> SuspectedRename {
+        SuspectedRename {
+            function_type: "home/meter".to_owned(),
+            name: Some("total".to_owned()),
+            new_names: vec!["energy".to_owned()],
+            finding: "app.py:4: it seems renamed".to_owned(),
+            remedy: "keep its name".to_owned(),
+            is_spelled_out: false,
+        }
+    }
+
+    #[test]
+    fn a_suspected_rename_is_refused_with_its_line_and_without_a_command() {
+        let problems = problems_of(suspect(), None, &json!([]));
+        assert!(problems.contains("app.py:4") && problems.contains("keep its name"), "{problems}");
+        assert!(!problems.contains("fogfun state"), "{problems}");
+    }
+
+    #[test]
+    fn code_may_return_to_a_name_that_has_values() {
+        let unused = json!([{ "function_type": "home/meter", "name": "energy", "ids": 1 }]);
+        assert!(!problems_of(suspect(), None, &unused).contains("seems renamed"));
+
+        let spelled_out = || SuspectedRename { is_spelled_out: true, ..suspect() };
+        assert!(problems_of(spelled_out(), None, &json!([])).contains("seems renamed"));
+        assert!(!problems_of(spelled_out(), Some("home"), &json!([])).contains("seems renamed"));
+    }
 }

@@ -37,14 +37,14 @@ impl DeclarationTracker {
     /// Stores the code's declarations in `data` once the node runs, unless an edit endangers stored data.
     pub(super) fn on_running(&mut self, data: &Path) {
         if let Some(review) = self.unkept.take_if(|review| review.changes.is_empty()) {
-            keep_declarations(data, &review);
+            keep_declarations(data, review.declarations.as_deref());
         }
     }
 
     /// Stores the last code's declarations in `data` when `dev` exits, even if an edit endangers stored data.
     pub(super) fn on_end(&mut self, data: &Path) {
         if let Some(review) = self.unkept.take() {
-            keep_declarations(data, &review);
+            keep_declarations(data, review.declarations.as_deref());
         }
     }
 }

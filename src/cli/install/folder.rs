@@ -29,8 +29,9 @@ use flate2::read::GzDecoder;
 use fogfun_host::programs::interpreter::virtual_environment;
 
 use super::{BinaryOrigin, InstallRoot, PACKAGE_BINARY, UNIT, USER, copy, copy_program, ids, replace, write};
-use crate::cli::data::is_step_of_deploy;
+use crate::cli::data::{OF_SERVICE, is_step_of_deploy};
 use crate::cli::print;
+use crate::cli::suspected_renames::INSTALL_VARIABLE;
 
 pub(super) const VERSIONS_PATH: &str = "opt/fogfun";
 /// systemd applies drop-ins in the order of their names: first this one, then [`FIRST_START_PATH`], and
@@ -190,10 +191,14 @@ impl VersionInstaller<'_> {
              [Service]\nExecCondition=\nExecStart=\nExecStart={program} run /{name}/app/module.yaml --{options}\n\
              Environment=PATH=/{name}/venv/bin:{SERVICE_PATH}\n{for_node}{variables}"
         );
-        let first_start = format!(
-            "{service}Restart=no\n\
-             ExecStartPre={program} check --start /{name}/app/module.yaml --board ${{FOGFUN_BOARD}}\n"
-        );
+        let check = format!("{program} check --start /{name}/app/module.yaml --board ${{FOGFUN_BOARD}}");
+        // `deploy` has looked for renames before its first step, and must not be stopped on a later board.
+        let check = if is_step_of_deploy() {
+            check
+        } else {
+            format!("{check} --data {OF_SERVICE}\nEnvironment={INSTALL_VARIABLE}=1")
+        };
+        let first_start = format!("{service}Restart=no\nExecStartPre={check}\n");
         fs::write(self.path.join("trial.conf"), first_start)?;
         fs::write(self.path.join("service.conf"), service)
     }

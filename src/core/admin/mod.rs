@@ -39,6 +39,7 @@ pub use status_parts::{
     FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LargeState, LostSession,
     NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Stopped, WorkerStatus,
 };
+pub use suspected_rename::SuspectedRename;
 pub use usage::{StoredStates, UnusedStates};
 pub use value::{AdminValue, InvalidValue};
 pub use workers::IncompleteReasons;
@@ -76,6 +77,7 @@ mod sites;
 mod states;
 pub mod status;
 mod status_parts;
+pub mod suspected_rename;
 mod usage;
 mod value;
 pub mod windows;

@@ -16,7 +16,7 @@ use super::reasons::{Exclusion, LinkFailure};
 use super::{
     ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FlinkStatus, FunctionStatus, ListenerStatus,
     MigrationStatus, NodeStatus, Platform, ProgramState, QueueStatus, RefusalStatus, ScheduleStatus,
-    UnusedStates, WorkerStatus, lenient,
+    SuspectedRename, UnusedStates, WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -248,6 +248,9 @@ pub struct HostStatus {
     pub former_sessions: Vec<FormerSessionStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unused_states: Vec<UnusedStates>,
+    /// The edits of the code for which classes wait.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspected_renames: Vec<SuspectedRename>,
     /// Whether the node is still searching for stored states that no function uses.
     pub is_surveying_states: bool,
     pub http: HttpStatus,

@@ -518,6 +518,11 @@ impl Shell {
                 }
                 self.deliver(now, delivery);
             }
+            ShellEvent::Hold(types) => {
+                for worker in (0..self.worker_count()).map(WorkerIndex) {
+                    self.deliver(now, RoutedInput::Worker(worker, WorkerInput::Hold(types.clone())));
+                }
+            }
             ShellEvent::Member(output) => self.on_member(now, output),
             ShellEvent::Network { connector, input } => self.on_network(now, connector, input),
             ShellEvent::Computed(answers) => {

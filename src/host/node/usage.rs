@@ -16,9 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::status::HostStatus;
-use fogfun_core::admin::{
-    AdminAnswer, AdminReply, AdminRequest, AlarmKind, IncompleteReasons, StoredStates, UnusedStates,
-};
+use fogfun_core::admin::{AdminRequest, AlarmKind, StoredStates, UnusedStates};
 use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::declaration::FunctionDeclaration;
@@ -30,12 +28,13 @@ use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::channel::{Receiver, Sender};
-use smol::{LocalExecutor, Task, Timer};
+use smol::{LocalExecutor, Task};
 
+use super::held_classes::HeldClassTask;
 use super::name_checks::RenameCheckTask;
+use super::stored_states::{await_end_of_migration, visit_stored};
 use crate::connections::timeout::timeout;
 use crate::event::ShellEvent;
-use crate::operator::admin;
 use crate::programs::ProgramRunner;
 use crate::programs::declaration::declaration_call;
 
@@ -46,6 +45,8 @@ pub(super) struct UnusedStateTask {
     _task: Task<()>,
     /// Checks the states that module.yaml renames. The search for unused states skips those.
     name_checks: RenameCheckTask,
+    /// `None` if the node holds no class for an edit of its code.
+    held_classes: Option<HeldClassTask>,
 }
 
 #[derive(Default)]
@@ -78,18 +79,23 @@ impl UnusedStateTask {
         let result = Rc::new(UnusedStateScanResult::default());
         let (wake, woken) = smol::channel::bounded(1);
         let name_checks = RenameCheckTask::start(application, executor, inbox, Rc::clone(&programs));
+        let hold = |edits| HeldClassTask::start(edits, application.renames(), executor, inbox);
+        let held_classes = programs.edits.clone().map(hold);
         let survey = UnusedStateScan {
             application: Arc::clone(application),
             inbox: Arc::clone(inbox),
             programs,
             result: Rc::clone(&result),
         };
-        Self { result, wake, _task: executor.spawn(survey.repeat(woken)), name_checks }
+        Self { result, wake, _task: executor.spawn(survey.repeat(woken)), name_checks, held_classes }
     }
 
     /// If an admin request renames or deletes states, drops the findings about unused states of that function
     /// type, and checks again.
     pub(super) fn on_request(&self, request: &AdminRequest) {
+        if let Some(held_classes) = &self.held_classes {
+            held_classes.on_request(request);
+        }
         let function_type = match request {
             AdminRequest::Migrate { migration } if !request.only_reads() => &migration.function_type,
             AdminRequest::StateDelete { function_type, .. }
@@ -124,6 +130,9 @@ impl UnusedStateTask {
     pub(super) fn add_status(&self, status: &mut HostStatus) {
         status.unused_states.clone_from(&self.result.unused.borrow());
         status.is_surveying_states = !self.result.is_current.get();
+        if let Some(held_classes) = &self.held_classes {
+            held_classes.add_status(status);
+        }
     }
 
     /// Removes the findings about unused states that `is_doubtful` selects, and wakes the task to check
@@ -138,7 +147,7 @@ impl UnusedStateTask {
 impl UnusedStateScan {
     async fn repeat(self, woken: Receiver<()>) {
         loop {
-            self.await_end_of_migration().await;
+            await_end_of_migration(&self.inbox).await;
             let stored = self.list_stored().await;
             let unused = self.find_unused(&stored).await;
             let has_unused = !unused.is_empty();
@@ -153,39 +162,21 @@ impl UnusedStateScan {
         }
     }
 
-    async fn await_end_of_migration(&self) {
-        while let Some(AdminReply::Migration { status: Some(status) }) =
-            self.ask(AdminRequest::MigrationProgress).await
-            && status.is_running
-        {
-            Timer::after(MIGRATION_POLL_INTERVAL).await;
-        }
-    }
-
     /// Counts the stored ids by function type and state name. Skips states that cannot be read or that the
     /// module renames. An application that has moved to Flink has no states here.
     async fn list_stored(&self) -> StoredIdCounts {
         let mut stored = StoredIdCounts::new();
-        let mut after = None;
         let renames = self.application.renames();
-        while let Some(AdminReply::StoredStates { states, next }) =
-            self.ask(AdminRequest::StoredStates { after }).await
-        {
-            for StoredStates { function_type, name, ids } in states {
-                if renames.iter().any(|rename| rename.retires((&function_type, name.as_deref()))) {
-                    continue;
-                }
-                let kind = (function_type, name);
-                if stored.len() < KINDS_MAX || stored.contains_key(&kind) {
-                    *stored.entry(kind).or_default() += ids;
-                }
+        let count = |StoredStates { function_type, name, ids }| {
+            if renames.iter().any(|rename| rename.retires((&function_type, name.as_deref()))) {
+                return;
             }
-            if next.is_none() {
-                break;
+            let kind = (function_type, name);
+            if stored.len() < KINDS_MAX || stored.contains_key(&kind) {
+                *stored.entry(kind).or_default() += ids;
             }
-            after = next;
-            Timer::after(PAGE_PAUSE).await;
-        }
+        };
+        let _may_be_partial = visit_stored(&self.inbox, count).await;
         stored
     }
 
@@ -243,11 +234,6 @@ impl UnusedStateScan {
         self.result.unused.replace(unused);
         self.result.is_current.set(true);
     }
-
-    async fn ask(&self, request: AdminRequest) -> Option<AdminReply> {
-        let AdminAnswer::Reply(reply) = admin::request(&self.inbox, request).await? else { return None };
-        IncompleteReasons::default().take(reply)
-    }
 }
 
 /// Returns the stored states of `whole.function_type` whose names are not in `declared`.
@@ -265,8 +251,5 @@ fn undeclared(stored: &StoredIdCounts, whole: &UnusedStates, declared: &[String]
 /// The most pairs of function type and state name that are checked for being unused. An application has a few
 /// dozen.
 const KINDS_MAX: usize = 1_024;
-/// The pause after each page of results. Listing one page takes a Raspberry Pi about as long.
-const PAGE_PAUSE: Duration = Duration::from_millis(10);
-const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The search for unused states is repeated after this time, because they may have expired.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);

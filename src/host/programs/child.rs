@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::ProgramState;
+use fogfun_core::admin::sentences::serves_classes;
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::remote::frames;
 use fogfun_core::remote::program::{Program, ProgramProcess, SOCKET_VARIABLE};
@@ -21,6 +22,7 @@ use fogfun_supervisor::SupervisorInput;
 use smol::io::AsyncReadExt;
 use smol::{Async, Timer};
 
+use super::edits::{DECLARATIONS_VARIABLE, EditWatch};
 use super::interpreter;
 use super::link::FrameConnection;
 use super::load::CpuLoad;
@@ -90,9 +92,10 @@ impl ChildProcess {
     pub(super) async fn run(
         &self,
         pair: io::Result<(UnixStream, UnixStream)>,
+        edits: Option<&EditWatch>,
         on_listening: &dyn Fn(),
     ) -> String {
-        let watched = self.watch(pair, on_listening).await;
+        let watched = self.watch(pair, edits, on_listening).await;
         let exit = watched.unwrap_or_else(|error| ProgramExit { text: error.to_string(), code: None });
         self.link.take();
         self.shim.take();
@@ -168,13 +171,17 @@ impl ChildProcess {
     async fn watch(
         &self,
         pair: io::Result<(UnixStream, UnixStream)>,
+        edits: Option<&EditWatch>,
         on_listening: &dyn Fn(),
     ) -> io::Result<ProgramExit> {
         let (own, of_shim) = pair?;
         let mut own = Async::new(own)?;
         let program = Arc::clone(&self.process.program);
         let socket = self.socket.clone();
-        let (mut shim, output) = smol::unblock(move || spawn(&program, &socket, of_shim)).await?;
+        let edits = edits.filter(|_| serves_classes(&program.to_string()));
+        let declarations = edits.map(|_| self.declarations_file());
+        let (mut shim, output) =
+            smol::unblock(move || spawn(&program, &socket, declarations, of_shim)).await?;
         let mut output = Async::new(ChildStdout::from(OwnedFd::from(output)))?;
         let take = |bytes: &[u8]| self.output.borrow_mut().take(bytes);
 
@@ -188,6 +195,10 @@ impl ChildProcess {
                 Timer::after(POLL_INTERVAL).await;
             }
             self.has_listened.set(true);
+            // The classes that the process would start again from default values must wait before it serves.
+            if let Some(edits) = edits {
+                edits.on_listening(self.declarations_file()).await;
+            }
             self.listens.set(self.listens.get() + 1);
             self.output.borrow_mut().end_start();
             on_listening();
@@ -207,6 +218,10 @@ impl ChildProcess {
         }
         drop(smol::unblock(move || shim.wait()).await);
         Ok(end)
+    }
+
+    fn declarations_file(&self) -> PathBuf {
+        self.socket.with_extension("declarations")
     }
 
     /// The shim's SIGKILL may have interrupted the code that releases a pin.
@@ -256,7 +271,13 @@ impl ChildProcess {
 }
 
 /// Removes a stale socket and starts the shim of a program. Returns it with the program's output.
-fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(Shim, io::PipeReader)> {
+/// `declarations` is the file in which the program shall describe its classes.
+fn spawn(
+    program: &Program,
+    socket: &Path,
+    declarations: Option<PathBuf>,
+    of_shim: UnixStream,
+) -> io::Result<(Shim, io::PipeReader)> {
     if socket.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
         let text = format!("{} is too long a path for a socket: choose a shorter --data", socket.display());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -278,6 +299,10 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
         // itself.
         .process_group(0);
 
+    if let Some(file) = declarations {
+        unless_missing(std::fs::remove_file(&file))?;
+        command.env(DECLARATIONS_VARIABLE, file);
+    }
     command.envs(interpreter::search_path().map(|path| ("PATH", path)));
     command.envs(fogfun_process::cores::threads_variable(program.processes));
     if std::env::var_os(frames::VARIABLE).is_none_or(|value| value != "off") {

@@ -16,6 +16,7 @@
 
 mod child;
 pub mod declaration;
+pub(crate) mod edits;
 pub mod fingerprint;
 pub mod interpreter;
 mod link;
@@ -55,6 +56,7 @@ use smol::stream::StreamExt;
 use smol::{LocalExecutor, Task, Timer};
 
 use self::child::{ChildProcess, POLL_INTERVAL};
+use self::edits::EditWatch;
 use self::link::FrameConnection;
 use self::shim::STOP_TIMEOUT;
 use crate::connections::reactor::Reactor;
@@ -79,6 +81,8 @@ pub fn role_of(application: &Application) -> SupervisorRole {
 /// Calls a module's functions in other processes.
 pub struct ProgramRunner {
     pub(crate) client: HttpClient,
+    /// `None` unless this is a node that holds the classes whose state seems renamed.
+    pub(crate) edits: Option<Rc<EditWatch>>,
     supervisor: RefCell<Supervisor>,
     children: Vec<ChildProcess>,
     /// The attempts that travel over HTTP. Dropping a task closes its connection.
@@ -127,7 +131,9 @@ impl ProgramRunner {
         let children =
             supervisor.processes().zip(1..).map(|(it, number)| ChildProcess::new(it.clone(), socket(number)));
 
+        let edits = application.edits.clone().zip(data);
         let programs = Rc::new(Self {
+            edits: edits.map(|(edits, data)| Rc::new(EditWatch::new(edits, data, Arc::clone(inbox)))),
             client: HttpClient::new(endpoints, executor, Arc::clone(inbox)).with_module(application),
             children: children.collect(),
             supervisor: RefCell::new(supervisor),
@@ -379,7 +385,7 @@ impl ProgramRunner {
         let pair = self.children[number.0].prepare();
         self.detach(async move {
             let on_listening = || programs.report(SupervisorInput::Listens(number));
-            let why = programs.children[number.0].run(pair, &on_listening).await;
+            let why = programs.children[number.0].run(pair, programs.edits.as_deref(), &on_listening).await;
             log::debug!("program: `{}` has exited", programs.children[number.0].process);
             programs.report(SupervisorInput::Ended(number, why));
         });

@@ -1,5 +1,8 @@
 //! What a program has built in beside its functions: a `module.yaml`, or the description of its Rust objects.
 
+use std::collections::BTreeMap;
+
+use fogfun_core::admin::SuspectedRename;
 use fogfun_core::value::TypeName;
 use serde_json::{Value, json};
 
@@ -28,6 +31,17 @@ pub struct EmbeddedModuleYaml {
     /// The objects' generated YAML, followed by their declarations and warnings, in the format that a Python
     /// application prints.
     pub objects: Option<String>,
+}
+
+/// The result of comparing the code with the code that last ran, and what it takes to compare it again when
+/// Python's process restarts.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct CodeEdits {
+    pub suspects: Vec<SuspectedRename>,
+    /// The `spec` of each rename in `module.yaml`, as written.
+    pub renames: Vec<BTreeMap<String, String>>,
+    pub declarations_of_rust: Option<String>,
 }
 
 impl Application {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::admin::Rename;
+use fogfun_core::admin::{Rename, SuspectedRename};
 use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, MessageId, SessionCleanupPlan, StoredEntries};
 use fogfun_core::function::StatefulFunction;
@@ -120,6 +120,10 @@ impl Wiring for Application {
 
     fn renames(&self) -> Vec<Rename> {
         self.specification.renames()
+    }
+
+    fn held_types(&self) -> Vec<TypeName> {
+        self.edits.iter().flat_map(|edits| SuspectedRename::held_types(&edits.suspects)).collect()
     }
 
     fn when_full(&self) -> DeadLetterOverflowPolicy {

@@ -33,7 +33,11 @@ def main(arguments: list[str]) -> None:
             _print_wiring(arguments[1])
         elif len(arguments) == 1 and "FOGFUN_SOCKET" in os.environ:
             logs.before_loading()
-            serve(_load(arguments[0]))
+            declarations_file = os.environ.pop("FOGFUN_DECLARATIONS", None)
+            app = _load(arguments[0])
+            if declarations_file:
+                _write_declarations(app, declarations_file)
+            serve(app)
         elif arguments:
             _become_replica(arguments)
         else:
@@ -70,6 +74,19 @@ def _print_wiring(file: str) -> NoReturn:
         if question is not None:
             documents.write(review(app))
     _exit(0)
+
+
+def _write_declarations(app: App, file: str) -> None:
+    """The node compares them with those that last ran, because the files may have changed meanwhile."""
+    from ._checks.schema import declarations
+
+    try:
+        text = json.dumps(declarations(app)) + "\n"
+        with open(file, "w", encoding="utf-8") as output:
+            output.write(text)
+    except Exception as error:
+        # Code that defies the comparison must not keep the application from starting.
+        print(f"cannot compare the code with the code that last ran: {error!r}", file=sys.stderr)
 
 
 def _load(file: str) -> App:

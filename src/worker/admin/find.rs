@@ -374,7 +374,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
     ) -> Result<AdminReply, TaskError> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
-        let mut is_in_program = false;
+        let mut counts_names = false;
         let end =
             self.visit_states(&SearchFilter::default(), after, PageBoundary::Address, &mut |key, _| {
                 let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
@@ -384,11 +384,11 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
                 let address = after_address(function_type, id);
                 if address != last_address {
                     last_address = address;
-                    is_in_program =
-                        TypeName::parse(function_type).is_ok_and(|it| application.is_in_program(&it));
+                    counts_names = TypeName::parse(function_type)
+                        .is_ok_and(|it| application.is_in_program(&it) || application.is_class(&it));
                     *counts.entry((function_type.to_owned(), None)).or_default() += 1;
                 }
-                if is_in_program {
+                if counts_names {
                     *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
                 }
                 if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }

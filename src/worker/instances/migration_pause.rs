@@ -24,6 +24,8 @@ pub(crate) struct RenameRedirections {
     /// The namespaces of rename targets that may be misspelt. No function type in them may run, because it
     /// may be the intended target.
     pub(crate) held_namespaces: Vec<String>,
+    /// The types that must not run, because their state seems renamed although the module has no such rename.
+    pub(crate) suspected: Vec<TypeName>,
     /// The renames that are not migrated yet. Messages for the new type wait under the old one, where a board
     /// with the old module finds them.
     pub(crate) pending: Vec<TypeRename>,
@@ -32,8 +34,13 @@ pub(crate) struct RenameRedirections {
 }
 
 impl RenameRedirections {
+    fn has_rename(&self) -> bool {
+        !self.held.is_empty() || !self.settled.is_empty()
+    }
+
     fn holds(&self, function_type: &TypeName) -> bool {
         self.held.contains(function_type)
+            || self.suspected.contains(function_type)
             || self.held_namespaces.iter().any(|namespace| namespace == function_type.namespace())
     }
 }
@@ -76,7 +83,7 @@ impl Instances {
     }
 
     pub(crate) fn set_redirections(&mut self, redirections: RenameRedirections) {
-        let is_any = !redirections.held.is_empty() || !redirections.settled.is_empty();
+        let is_any = redirections.has_rename() || !redirections.suspected.is_empty();
         self.redirections = is_any.then_some(redirections);
     }
 
@@ -98,6 +105,12 @@ impl Instances {
     #[inline]
     pub(crate) fn pauses_or_redirects(&self) -> bool {
         self.has_migration_pause() || self.redirections.is_some()
+    }
+
+    /// Whether a migration runs, or a rename of the module pauses or redirects a function type. A suspected
+    /// rename does not count, because it moves no message and concerns no other type.
+    pub(crate) fn migrates_or_redirects(&self) -> bool {
+        self.has_migration_pause() || self.redirections.as_ref().is_some_and(RenameRedirections::has_rename)
     }
 
     /// Whether a migration runs, or a function type or a message waits for one.

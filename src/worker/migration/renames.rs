@@ -6,6 +6,8 @@
 //! | yes | settled | runs, and also gets the messages for its former type |
 //! | no | yes | does not run under the former name, where old code would find no state |
 //!
+//! A class also waits while its state only seems renamed. The shell decides that, and nothing is stored.
+//!
 //! Invariants:
 //! - Nothing is stored before all members have the module.
 //! - If a program serves the function, the migration begins and the function runs only after that program has
@@ -21,6 +23,7 @@
 
 use fogfun_core::admin::{Action, Migration, NameCheck, Rename, RenameStatus};
 use fogfun_core::state::migration::RenameProgress;
+use fogfun_core::value::TypeName;
 
 use super::plan::MigrationPlan;
 use crate::instances::migration_pause::RenameRedirections;
@@ -35,6 +38,8 @@ pub(super) struct Renames {
     has_changed: bool,
     /// The module's renames for which the program has not confirmed that it uses the new name.
     unconfirmed: Vec<(Rename, NameCheck)>,
+    /// The function types whose state seems renamed.
+    suspected: Vec<TypeName>,
 }
 
 impl Renames {
@@ -52,6 +57,13 @@ impl Renames {
         if check != NameCheck::Passed && self.is_declared(rename) {
             self.unconfirmed.push((rename.clone(), check));
         }
+    }
+
+    /// Returns whether the types have changed.
+    pub(super) fn set_suspected(&mut self, function_types: Vec<TypeName>) -> bool {
+        let has_changed = self.suspected != function_types;
+        self.suspected = function_types;
+        has_changed
     }
 
     pub(super) fn stored(&self) -> &[RenameProgress] {
@@ -105,7 +117,8 @@ impl Renames {
     }
 
     pub(super) fn redirections(&self) -> RenameRedirections {
-        let mut redirections = RenameRedirections::default();
+        let mut redirections =
+            RenameRedirections { suspected: self.suspected.clone(), ..RenameRedirections::default() };
         for rename in self.declared().chain(self.undeclared()) {
             let Ok(plan) = MigrationPlan::new(&rename.migration()) else { continue };
             if !self.is_declared(rename) {

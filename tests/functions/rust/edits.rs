@@ -6,7 +6,7 @@ use std::process::Command;
 use fogfun::Module;
 use fogfun::jiff::Timestamp;
 use fogfun::jiff::civil::{Date, DateTime};
-use fogfun::objects::edits::{Rename, warnings};
+use fogfun::objects::edits::{Rename, compare};
 use fogfun::objects::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use crate::support::scratch;
 
 const METER: &str = include_str!("meter.py.txt");
 /// Prints the declarations of each text in its input.
-const DECLARE: &str = "
+pub(super) const DECLARE: &str = "
 import json, pathlib, sys
 from fogfun._checks.schema import declarations
 def declare(number, source):
@@ -54,7 +54,7 @@ macro_rules! mode {
     };
 }
 
-fn declarations<F: Object>() -> String {
+pub(super) fn declarations<F: Object>() -> String {
     let printed = Module::from(App::new("home").with::<F>()).built_in().objects.unwrap();
     let review: Value = serde_json::from_str(printed.rsplit_once("# review: ").unwrap().1).unwrap();
     review["declarations"].as_str().unwrap().to_owned()
@@ -93,7 +93,7 @@ impl Case {
     }
 
     fn check(&self, before: &str, after: &str, further: &str) {
-        let found = warnings(before, after, &self.renames).unwrap();
+        let found = compare(before, after, &self.renames).unwrap().warnings;
         assert_eq!(found.len(), usize::from(!self.words.is_empty()), "{}: {found:?}", self.words);
         for words in self.words.split(" … ").chain(further.split(" … ")) {
             assert!(found.concat().contains(words), "`{words}` is not in {found:?}");
@@ -204,8 +204,9 @@ fn with_entity() -> String {
 #[test]
 fn an_entity_is_left_behind_unless_a_field_keeps_its_topic() {
     let is_left = |after: String| {
-        warnings(&with_entity(), &after, &[])
+        compare(&with_entity(), &after, &[])
             .unwrap()
+            .warnings
             .concat()
             .contains("the entities of Meter.shown on `shown`")
     };

@@ -17,6 +17,7 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::{Component, Path, PathBuf};
 
+use fogfun_core::admin::SuspectedRename;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
@@ -99,6 +100,8 @@ pub(crate) struct Application {
     pub(crate) namespaces: Vec<String>,
     /// Warnings about the effect of the code changes on the stored data, and about omissions in module.yaml.
     pub(crate) warnings: Vec<String>,
+    /// The stored names that seem renamed since the code that last ran on the boards.
+    pub(crate) suspects: Vec<SuspectedRename>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -291,6 +294,7 @@ impl Application {
         }
         let review = source.review_with(&data.path, &self.environment(boards))?;
         self.warnings = review.warnings().map(|warning| format!("warning: {warning}")).collect();
+        self.suspects.clone_from(&review.suspects);
         // A method that can never be called would fail `check --start` on the board, so `deploy` fails early.
         if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
     }

@@ -3,9 +3,10 @@
 The node keeps the declarations that last ran, and compares the next ones with them: src/objects/edits.rs.
 
     version, name, place
-    classes        by type: name, place, id, fields, windows, methods
+    classes        by type: name, place, id, fields, windows, reducers, methods, topics
       fields       by state: name, place, type, expires, topic, has_entity
       windows      by state: whether they have `reduce`
+      reducers     by state: a checksum of the code of `reduce`
       methods      by stored name: name, place, is_input, is_sent, timer_keys, parameters
     dataclasses    by name and key: name, type, is_required
     objects        by type, what the commands and the page need: see src/core/admin/objects.rs
@@ -18,6 +19,7 @@ from __future__ import annotations
 
 import binascii
 import json
+from types import CodeType
 from typing import Any, Dict
 
 from .._application.app import App, classes_of, function_outputs_of, settings_of
@@ -100,6 +102,25 @@ def _codecs_of(method: Method) -> dict[str, Codec]:
     return {answer.name: codecs.of(Any), **{it.name: codecs.of(annotation_of(it)) for it in further}}
 
 
+def _reducers(members: Members) -> dict[str, int]:
+    functions = {it.state: it.options["reduce"] for it in members.window_methods}
+    return {state: _checksum(reduce) for state, reduce in functions.items() if reduce is not None}
+
+
+def _checksum(function: Any) -> int:
+    """Changes with what a function computes, but not with its name or its line."""
+    code = getattr(function, "__code__", None)
+    if code is None:
+        return binascii.crc32(getattr(function, "__name__", "").encode())
+    constants = [it for it in code.co_consts if not isinstance(it, (CodeType, frozenset))]
+    return binascii.crc32(code.co_code + repr((code.co_names, constants)).encode())
+
+
+def _topics(members: Members) -> list[str]:
+    marks = [mark for method in members.methods.values() for mark in method.marks]
+    return sorted({mark.keys["topic"] for mark in marks if mark.kind in ("topic", "kafka")})
+
+
 class _Writer:
     def __init__(self, app: App) -> None:
         self.dataclasses: Declared = {}
@@ -123,7 +144,9 @@ class _Writer:
             "id": members.id,
             "fields": fields,
             "windows": {it.state: it.options["reduce"] is not None for it in members.window_methods},
+            "reducers": _reducers(members),
             "methods": methods,
+            "topics": _topics(members),
         }
 
     def _of_field(self, attribute: str, field: StoredField, place: str) -> Declared:

@@ -276,3 +276,21 @@ fn renamed_windows_close_by_a_timer_that_waits_or_has_fired_wherever_the_node_cr
         }
     }
 }
+
+#[test]
+fn a_held_type_keeps_its_messages_until_its_release_and_other_types_go_on() {
+    let ear = Ear::default();
+    let mut bench = filled(&ear, 2);
+    heard(&mut bench, &ear);
+    let hold = |bench: &mut Bench, types: &[&'static str]| {
+        for worker in 0..bench.workers.len() {
+            let types = types.iter().map(|name| address(name, "0").function_type().clone());
+            bench.tell(worker, WorkerInput::Hold(types.collect()));
+        }
+    };
+    hold(&mut bench, &["test/old"]);
+    assert!(seen_by(&mut bench, &ear, "test/old").is_empty());
+    assert_eq!(seen_by(&mut bench, &ear, "test/new"), as_empty()[..1]);
+    hold(&mut bench, &[]);
+    assert_eq!(heard(&mut bench, &ear), as_filled()[..1]);
+}

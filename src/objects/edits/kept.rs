@@ -1,0 +1,85 @@
+//! The declarations that a node keeps in its data directory.
+//!
+//! They describe the node's present code, which the commands and the live page need. But a class that waits
+//! has not run with that code, so the next edit must be compared with what it had before. The key
+//! `unconfirmed` has those earlier declarations by function type, and `null` for a type that is new.
+
+use fogfun_core::admin::SuspectedRename;
+use serde_json::{Map, Value};
+
+use super::DeclarationChange;
+use crate::declarations::{Declarations, DeclaredClass};
+
+/// The key under which the kept declarations have the earlier form of each class that waits.
+pub const UNCONFIRMED_KEY: &str = "unconfirmed";
+
+/// Reads kept declarations, with each class as it last ran.
+pub(super) fn last_run(kept: &str) -> Result<Declarations, serde_json::Error> {
+    let mut declarations: Declarations = serde_json::from_str(kept)?;
+    for (function_type, class) in std::mem::take(&mut declarations.unconfirmed) {
+        match class {
+            Some(class) => declarations.classes.insert(function_type, class),
+            None => declarations.classes.remove(&function_type),
+        };
+    }
+    Ok(declarations)
+}
+
+impl DeclarationChange<'_> {
+    /// Adds the earlier form of each class that waits to `now`, which are the new declarations as JSON.
+    pub(super) fn to_keep(
+        &self,
+        now: &str,
+        suspects: &[SuspectedRename],
+    ) -> Result<String, serde_json::Error> {
+        if suspects.is_empty() {
+            return Ok(now.to_owned());
+        }
+
+        let mut unconfirmed = Map::new();
+        for function_type in SuspectedRename::held_types(suspects) {
+            let mut classes = self.before.classes.iter();
+            let class = match classes.find(|(former, _)| self.present_type(former) == function_type.as_str())
+            {
+                Some((_, class)) => self.with_dataclasses(class)?,
+                None => Value::Null,
+            };
+            unconfirmed.insert(function_type.to_string(), class);
+        }
+
+        let mut kept: Value = serde_json::from_str(now)?;
+        kept[UNCONFIRMED_KEY] = unconfirmed.into();
+        Ok(format!("{kept}\n"))
+    }
+
+    fn with_dataclasses(&self, class: &DeclaredClass) -> Result<Value, serde_json::Error> {
+        let mut value = serde_json::to_value(class)?;
+        value["dataclasses"] = serde_json::to_value(self.dataclasses_of(class))?;
+        Ok(value)
+    }
+}
+
+/// Returns the kept declarations without the earlier form of the classes that none of `suspects` holds.
+pub fn confirmed(kept: &str, suspects: &[SuspectedRename]) -> Result<String, serde_json::Error> {
+    let mut declarations: Value = serde_json::from_str(kept)?;
+    let Some(Value::Object(classes)) = declarations.get_mut(UNCONFIRMED_KEY) else {
+        return Ok(kept.to_owned());
+    };
+    classes.retain(|function_type, _| suspects.iter().any(|suspect| suspect.holds(function_type)));
+    Ok(format!("{declarations}\n"))
+}
+
+/// Merges two JSON declarations. A Rust object replaces a Python class of the same name, which is only a stub
+/// for calls from Python.
+pub fn joined(python: &str, rust: &str) -> String {
+    let [mut joined, rust] =
+        [python, rust].map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
+    for (key, of_rust) in rust.as_object().into_iter().flatten() {
+        match (joined.get_mut(key), of_rust.clone()) {
+            (Some(Value::Object(entries)), Value::Object(more)) => entries.extend(more),
+            (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
+            _ => {}
+        }
+    }
+    format!("{joined}\n")
+}

@@ -1,0 +1,181 @@
+//! Finds the stored names that seem renamed: one is gone, and a new one could take its place.
+//!
+//! | gone | a new one could take its place if it |
+//! |---|---|
+//! | a field without `expires` | has its topic, or else has a type that its stored values fit |
+//! | windows | has the same kind of result |
+//! | a table or buffer | is a table or buffer, whose types are not declared |
+//! | a class with state | has all its states, all topics of its inputs, or the topic of one of its fields |
+
+use std::collections::BTreeMap;
+
+use fogfun_core::admin::SuspectedRename;
+
+use super::{ClassComparison, DeclarationChange, at};
+use crate::declarations::{DeclaredClass, DeclaredField};
+use crate::shape::Shape;
+
+impl DeclarationChange<'_> {
+    pub(super) fn suspects(&self) -> Vec<SuspectedRename> {
+        let mut suspects = Vec::new();
+        for (former, before) in &self.before.classes {
+            let function_type = self.present_type(former);
+            if let Some(now) = self.now.classes.get(function_type) {
+                suspects.extend(ClassComparison { edit: self, function_type, before, now }.suspects());
+            } else if !self.now.functions.iter().any(|bound| bound == function_type) {
+                suspects.extend(self.suspects_of_lost_class(function_type, before));
+            }
+        }
+        suspects
+    }
+
+    fn suspects_of_lost_class(&self, former: &str, before: &DeclaredClass) -> Vec<SuspectedRename> {
+        let heirs: Vec<_> = self.new_classes().filter(|(_, new)| could_replace(before, new)).collect();
+        let Some(&(function_type, now)) = heirs.first() else { return Vec::new() };
+
+        let (place, what, remedy) = self.lost_class(former, before, Some(now));
+        let new_names: Vec<String> = heirs.iter().map(|(name, _)| (*name).clone()).collect();
+        let mut suspects = vec![SuspectedRename {
+            function_type: former.to_owned(),
+            name: None,
+            finding: finding(place, &what, &new_names),
+            new_names,
+            remedy,
+            is_spelled_out: false,
+        }];
+
+        // A field that was renamed with its class must still wait after the states have moved.
+        if heirs.len() == 1 {
+            suspects.extend(ClassComparison { edit: self, function_type, before, now }.suspects());
+        }
+        suspects
+    }
+}
+
+/// A new field, table or windows that could take the place of one that is gone.
+struct Heir<'a> {
+    state: &'a str,
+    place: &'a str,
+    is_spelled_out: bool,
+}
+
+impl ClassComparison<'_> {
+    fn suspects(&self) -> Vec<SuspectedRename> {
+        let Self { before, now, .. } = self;
+        let mut suspects = Vec::new();
+        for (state, field) in self.gone(&before.fields, &now.fields).filter(|(_, it)| it.expires == 0.0) {
+            let what = format!("the field {}.{}", now.name, field.name);
+            let remedy = now.language.keep_field(state);
+            suspects.extend(self.suspect(state, &what, remedy, &self.heirs_of_field(field)));
+        }
+        for (state, _) in self.gone(&before.windows, &now.windows) {
+            let what = format!("the method {}.{state}", now.name);
+            let remedy = now.language.keep_windows(state);
+            suspects.extend(self.suspect(state, &what, remedy, &self.heirs_of_windows(state)));
+        }
+        for (state, _) in self.gone(&before.tables, &now.tables) {
+            let what = format!("the table or buffer `{state}` of {}", now.name);
+            let remedy = format!("give it the name \"{state}\" again");
+            let heirs: Vec<_> = self
+                .added(&before.tables, &now.tables)
+                .map(|(state, table)| Heir { state, place: &table.place, is_spelled_out: false })
+                .collect();
+            suspects.extend(self.suspect(state, &what, remedy, &heirs));
+        }
+        suspects
+    }
+
+    fn heirs_of_field(&self, field: &DeclaredField) -> Vec<Heir<'_>> {
+        let added = || self.added(&self.before.fields, &self.now.fields);
+        let mut heirs: Vec<_> = added().filter(|(_, new)| shares_topic(field, new)).collect();
+        if heirs.is_empty() {
+            heirs = added().filter(|(_, new)| self.fits(&field.shape, &new.shape)).collect();
+        }
+        heirs
+            .into_iter()
+            .map(|(state, new)| Heir {
+                state,
+                place: &new.place,
+                is_spelled_out: !state.eq_ignore_ascii_case(&new.name),
+            })
+            .collect()
+    }
+
+    fn heirs_of_windows(&self, old: &str) -> Vec<Heir<'_>> {
+        let Self { before, now, .. } = self;
+        let is_alike = |new: &str| {
+            let types = before.window_types.get(old).zip(now.window_types.get(new));
+            let reducers = before.reducers.get(old).zip(now.reducers.get(new));
+            before.windows.get(old) == now.windows.get(new)
+                && types.is_none_or(|(old, new)| self.fits(old, new))
+                && reducers.is_none_or(|(old, new)| old == new)
+        };
+        self.added(&before.windows, &now.windows)
+            .filter(|(state, _)| is_alike(state))
+            .map(|(state, _)| Heir { state, place: &now.place, is_spelled_out: false })
+            .collect()
+    }
+
+    fn fits(&self, old: &Shape, new: &Shape) -> bool {
+        self.comparison("").problems(old, new, "").is_empty()
+    }
+
+    fn suspect(
+        &self,
+        state: &str,
+        what: &str,
+        remedy: String,
+        heirs: &[Heir<'_>],
+    ) -> Option<SuspectedRename> {
+        let place = heirs.first()?.place;
+        let new_names: Vec<String> = heirs.iter().map(|heir| heir.state.to_owned()).collect();
+        Some(SuspectedRename {
+            function_type: self.function_type.to_owned(),
+            name: Some(state.to_owned()),
+            finding: finding(place, what, &new_names),
+            new_names,
+            remedy,
+            is_spelled_out: heirs.iter().all(|heir| heir.is_spelled_out),
+        })
+    }
+
+    /// Returns the members whose state the new code does not read, even after the module's renames.
+    fn gone<'m, T>(
+        &'m self,
+        before: &'m BTreeMap<String, T>,
+        now: &'m BTreeMap<String, T>,
+    ) -> impl Iterator<Item = (&'m String, &'m T)> {
+        before.iter().filter(move |(state, _)| !now.contains_key(self.present_state(state)))
+    }
+
+    /// Returns the members whose state the old code did not write, even after the module's renames.
+    fn added<'m, T>(
+        &'m self,
+        before: &'m BTreeMap<String, T>,
+        now: &'m BTreeMap<String, T>,
+    ) -> impl Iterator<Item = (&'m String, &'m T)> {
+        now.iter()
+            .filter(move |(state, _)| before.keys().all(|old| self.present_state(old) != state.as_str()))
+    }
+}
+
+fn could_replace(old: &DeclaredClass, new: &DeclaredClass) -> bool {
+    let has_states = lasting_states(old).all(|state| lasting_states(new).any(|other| other == state));
+    let has_inputs = !old.topics.is_empty() && old.topics.is_subset(&new.topics);
+    let has_output = old.fields.values().any(|old| new.fields.values().any(|new| shares_topic(old, new)));
+    lasting_states(old).next().is_some() && (has_states || has_inputs || has_output)
+}
+
+/// Returns the names of a class's states, except those that expire.
+fn lasting_states(class: &DeclaredClass) -> impl Iterator<Item = &String> {
+    let fields = class.fields.iter().filter(|(_, field)| field.expires == 0.0).map(|(state, _)| state);
+    fields.chain(class.windows.keys()).chain(class.tables.keys())
+}
+
+fn shares_topic(old: &DeclaredField, new: &DeclaredField) -> bool {
+    old.topic.is_some() && old.topic == new.topic
+}
+
+fn finding(place: &str, what: &str, new_names: &[String]) -> String {
+    at(place, &format!("{what} seems renamed to `{}`", new_names.join("` or `")))
+}
