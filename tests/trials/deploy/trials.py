@@ -228,7 +228,7 @@ def classes(site: Site, release: Release) -> None:
     with user.books("°C", "a folder with nothing but app.py runs in a Swarm"):
         user.expect("fogfun deploy", "already")
     user.edit("count", "tally")
-    user.expect("fogfun deploy --dry-run", "warning: app.py", "count")
+    user.expect("fogfun deploy --dry-run", "warning: app.py", "seems renamed to `tally`", code=1)
     user.edit("tally", "count")
     way_back(user, "°C")
 
@@ -332,12 +332,12 @@ def objects_on_arm64(user: User, builder: str) -> None:
     with user.books("°C", "objects in Rust are built for arm64, and run on a board without FogFun"):
         user.expect("fogfun deploy", "already")
     with user.books(
-        "degrees", "their update warns of a renamed field, and keeps the counts with its old name"
+        "degrees", "their update refuses a renamed field, and keeps the counts with its old name"
     ):
         user.edit("count: u64", "readings: u64")
         user.edit("self.count", "self.readings")
         user.edit("°C", "degrees")
-        user.expect("fogfun deploy --dry-run", "the field Room.count is gone")
+        user.expect("fogfun deploy --dry-run", "the field Room.count seems renamed", code=1)
         user.edit("readings: u64", '#[stored("count")] readings: u64')
         assert "warning" not in user.expect("fogfun deploy", "Deployed.")
     user.expect("fogfun state export home/room --on attic", "id,readings", "kitchen,")
