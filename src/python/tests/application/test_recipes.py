@@ -299,9 +299,18 @@ class Recipes(unittest.TestCase):
         harness.publish("home/hall/entered", "front")
         for room in ["hall", "attic"]:
             harness.tick("convert", to=("home/room", room))
-            self.assertEqual(harness.state("home/room", room, "visits"), 0)
+            self.assertEqual(harness.state("home/room", room, "visits"), 8 if room == "hall" else 7)
         self.assertEqual(harness.state("home/room", "hall", "doors"), {"unknown": 7, "front": 1})
         self.assertEqual(harness.state("home/room", "attic", "doors"), {"unknown": 7})
+
+    def test_what_the_old_code_has_counted_after_a_return_is_converted_too(self) -> None:
+        harness = harness_of("A new shape for a state")
+        harness.set_state("home/room", "hall", "visits", 7)
+        harness.publish("home/hall/entered", "front")
+        harness.set_state("home/room", "hall", "visits", harness.state("home/room", "hall", "visits") + 2)
+        harness.publish("home/hall/entered", "front")
+        self.assertEqual(harness.state("home/room", "hall", "doors"), {"unknown": 9, "front": 2})
+        self.assertEqual(harness.state("home/room", "hall", "visits"), 11)
 
     def test_the_light_goes_on_each_day_at_the_time_that_the_user_has_set(self):
         harness = harness_of("A wake-up time that the user sets", datetime(2027, 1, 11, 6))
