@@ -6,6 +6,7 @@
 
 pub(super) mod copy;
 mod folder;
+mod mosquitto;
 mod node_files;
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -111,6 +112,7 @@ pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Res
     } else if is_update && root.has_own_unit() {
         root.yield_to_package()?;
     }
+    mosquitto::configure(&root);
 
     if has_package && is_foreign {
         print(NOT_OF_PACKAGE);
@@ -127,6 +129,7 @@ pub(super) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Res
         Some(_) if root.is_system => return report(&root.path.join(DATA_PATH)),
         Some(_) => {}
         None if arguments.hardware => print("\nThis takes effect with `sudo systemctl restart fogfun`."),
+        None if is_step_of_deploy() => {}
         None => print(NEXT_STEPS),
     }
     Ok(Exit::Done)
@@ -343,6 +346,7 @@ impl InstallRoot {
         self.run("systemctl daemon-reload")?;
         self.remove(VERSIONS_PATH)?;
         self.remove(MODULE_EXAMPLE_PATH)?;
+        self.remove(mosquitto::SETTINGS_PATH)?;
         self.remove(BINARY_PATH)
     }
 
