@@ -1,6 +1,6 @@
 //! The command `cluster`: creates the key, shows the boards, changes membership, and recovers from a loss.
 
-use std::io::{self, ErrorKind, IsTerminal as _};
+use std::io::ErrorKind;
 
 use fogfun_advice::copies::{ReplicaSummary, copies};
 use fogfun_cluster::MissingMemberWatch;
@@ -11,7 +11,7 @@ use fogfun_host::cluster::key::ClusterKey;
 use super::arguments::{ClusterCommand, ClusterRecover, ClusterRemove};
 use super::data::with_data;
 use super::words::{duration, is_or_are};
-use super::{Exit, Failure, ask, print, status};
+use super::{Exit, Failure, ask, print, status, terminal};
 
 mod boards;
 mod hand_over;
@@ -108,15 +108,10 @@ fn recover_warning(boards: &[ReplicaSummary], links: &LinksStatus) -> String {
 
 /// Asks for confirmation. Fails without a terminal.
 fn confirm(question: &str) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Err(format!("{question}\nIf they are, add --yes").into());
-    }
-    eprint!("{question}\nAre they? [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
-    match answer.trim() {
-        "y" | "Y" | "yes" => Ok(()),
-        _ => Err("nothing was changed".to_owned().into()),
+    match terminal::confirm(&format!("{question}\nAre they?")) {
+        Some(true) => Ok(()),
+        Some(false) => Err("nothing was changed".to_owned().into()),
+        None => Err(format!("{question}\nIf they are, add --yes").into()),
     }
 }
 

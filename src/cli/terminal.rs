@@ -1,7 +1,7 @@
-//! The terminal: size, colours, wrapping and redrawing in place.
+//! The terminal: size, colours, questions, wrapping and redrawing in place.
 
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _};
+use std::io::{self, BufRead as _, IsTerminal as _};
 
 use fogfun_process::logger::printable;
 
@@ -28,6 +28,18 @@ impl ColourMode {
 pub(super) fn can_draw() -> bool {
     let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
     !is_dumb && io::stdout().is_terminal()
+}
+
+/// Asks a question whose answer is yes or no. Returns `None` without a terminal.
+pub(super) fn confirm(question: &str) -> Option<bool> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return None;
+    }
+    // Taking the lock first keeps another thread from asking before this question is answered.
+    let mut input = io::stdin().lock();
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    Some(input.read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// Returns the terminal's columns and rows, or [`NO_TERMINAL`].

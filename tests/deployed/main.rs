@@ -8,8 +8,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
 
+mod converted_state;
+mod own_mosquitto;
 #[path = "../support/mod.rs"]
 mod support;
+mod upgrade_snapshot;
 
 use std::process::Command;
 

@@ -50,6 +50,9 @@ pub(in crate::cli) struct Deploy {
     /// return to the last working version, with its variables
     #[argh(switch)]
     pub(in crate::cli) back: bool,
+    /// with --back, do not ask if that version lacks fields that have stored values
+    #[argh(switch)]
+    pub(in crate::cli) yes: bool,
     /// count the version as working, even if its calls fail or stop
     #[argh(switch)]
     pub(in crate::cli) accept: bool,

@@ -36,6 +36,7 @@ pub(crate) struct FetchedVersion {
     directory: TemporaryDirectory,
     origin: VersionSource,
     kept_version: Option<String>,
+    slot: VersionSlot,
 }
 
 impl FetchedVersion {
@@ -67,7 +68,7 @@ impl FetchedVersion {
         slot: VersionSlot,
         origin: VersionSource,
     ) -> Result<Self, Failure> {
-        let packed = Self { directory: TemporaryDirectory::guarded()?, origin, kept_version: None };
+        let packed = Self { directory: TemporaryDirectory::guarded()?, origin, kept_version: None, slot };
         let archive = packed.path("archive.tar.gz");
         fs::write(&archive, ssh.fetch(&board.login, &ScriptCall::Pack(slot))?)?;
         let mut tar = Command::new("tar");
@@ -120,6 +121,12 @@ impl FetchedVersion {
         application.share_variables(&module, settings.mode, boards);
         application.listener = listener::read(&module, &|name| application.variable(name, boards));
         Ok(application)
+    }
+
+    /// Returns what this version's classes have declared, which is empty if the board has no record of it.
+    /// Returns `None` if an interrupted `--back` has staged the version, because that run has compared them.
+    pub(super) fn declarations(&self) -> Option<String> {
+        (self.slot != VersionSlot::New).then(|| self.text("declarations"))
     }
 
     /// Returns the text of a file of this version, or an empty string if it is missing.

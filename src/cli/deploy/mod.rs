@@ -20,6 +20,7 @@ mod checks;
 pub(super) mod commands;
 mod console;
 mod fleet;
+mod newer_states;
 pub(super) mod on;
 mod passwd;
 mod restore;

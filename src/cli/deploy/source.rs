@@ -25,8 +25,8 @@ pub(crate) struct ApplicationSource {
     pub(crate) remembered: StoredSettings,
     /// The values in `remembered` that the boards keep although the application does not have them.
     pub(crate) kept: StoredSettings,
-    /// Keeps the temporary directory alive if the application was fetched from a board.
-    packed: Option<FetchedVersion>,
+    /// The version that was fetched from a board, whose temporary directory holds the application.
+    pub(crate) packed: Option<FetchedVersion>,
 }
 
 impl ApplicationSource {

@@ -17,6 +17,7 @@ use super::board::password::SudoPasswords;
 use super::board::ssh::{self, Ssh};
 use super::checks;
 use super::console::Console;
+use super::newer_states;
 use super::restore::{self, SnapshotLocation};
 use super::rollout::devices;
 use super::rollout::observation;
@@ -136,9 +137,16 @@ fn run_after(
     } else {
         !update.steps.is_empty()
     };
+    let needs_consent = match source.packed.as_ref().and_then(FetchedVersion::declarations) {
+        Some(earlier) if has_steps => newer_states::announce(ssh, &earlier, &survey.boards)?,
+        _ => false,
+    };
     if arguments.dry_run {
         update.print_steps();
         return Ok(if has_steps { DeployOutcome::Planned } else { DeployOutcome::Unchanged(Exit::Done) });
+    }
+    if needs_consent && !arguments.yes {
+        newer_states::confirm(&ssh.console)?;
     }
 
     settings.write()?;

@@ -176,6 +176,13 @@ impl InstalledVersions {
         versions.all(|version| !version.is_rust || version.compare(previous) != BinaryComparison::Other)
     }
 
+    /// Whether the staged version is a program in Rust with a different FogFun than the running version.
+    pub(crate) fn changes_fogfun(&self) -> bool {
+        let Some(new) = self.slots.get(&VersionSlot::New).filter(|new| new.is_rust) else { return false };
+        let current = self.slots.get(&VersionSlot::Current);
+        current.is_none_or(|current| new.compare(current) == BinaryComparison::Other)
+    }
+
     pub(crate) fn retirement(&self) -> BackSlotAction {
         let Some(previous) = self.slots.get(&VersionSlot::Previous) else { return BackSlotAction::Unchanged };
         let current = self.digest(VersionSlot::Current);

@@ -84,6 +84,11 @@ pub(crate) enum BoardChange<'c> {
         address: &'c str,
         manager: &'c str,
     },
+    /// Replaces the snapshot of the previous upgrade, unless the new one would leave less disk space free.
+    UpgradeSnapshot {
+        free_mib_min: u64,
+    },
+    DropUpgradeSnapshot,
     /// Installs FogFun's Debian package or Docker image, which the script reads from standard input.
     Upgrade,
     /// Overwrites the systemd service's password file of this name with the script's standard input.
@@ -186,6 +191,10 @@ impl BoardChange<'_> {
             Self::RemoveMachines(ids) => line_with(&["remove_machines"], ids),
             Self::InitSwarm { address } => line_of(&["init_swarm", address]),
             Self::Join { address, manager } => line_of(&["join", address, manager]),
+            Self::UpgradeSnapshot { free_mib_min } => {
+                line_of(&["write_upgrade_snapshot", &free_mib_min.to_string()])
+            }
+            Self::DropUpgradeSnapshot => line_of(&["drop_upgrade_snapshot"]),
             Self::Upgrade => line_of(&["upgrade"]),
             Self::Users(name) => line_of(&["set_users", name]),
             Self::DevicesPassword => line_of(&["set_devices_password"]),

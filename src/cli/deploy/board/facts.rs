@@ -48,7 +48,6 @@ pub(crate) struct BoardFacts {
     /// Mosquitto.
     deployed_ports: Vec<u16>,
     pub(crate) network: NetworkFacts,
-    pub(crate) has_lossy_broker: bool,
     /// The board's time zone, and the variables of `/etc/default/fogfun`.
     pub(crate) variables: Vec<(String, String)>,
     /// Keys and passwords, as `name=value`.
@@ -220,7 +219,6 @@ impl BoardFacts {
             "port" => self.ports.extend(value.parse::<u16>().ok()),
             "own-port" => self.ports.retain(|port| value.parse() != Ok(*port)),
             "deployed-port" => self.deployed_ports.extend(value.parse::<u16>().ok()),
-            "lossy-broker" => self.has_lossy_broker = true,
             "variable" => self.variables.extend(assignment(value)),
             "secret" => self.secrets.push(value.to_owned()),
             _ => {}

@@ -5,6 +5,7 @@
 #   serial     a number that grows with each version, so that the newest settings can be told from older ones
 #   devices-password   for a service with `--listener`, so that another computer gets the same one
 #   restored   which snapshot the unfinished run has restored; it is called `restoring` until then
+#   before-upgrade.snapshot   the state before FogFun's version last changed, on the board that was active then
 
 # step FUNCTION ARGUMENT...: if the connection breaks, the second cat keeps reading, so the function finishes.
 step() {
@@ -80,6 +81,33 @@ retire() {
     esac
     rm -rf $home/previous $home/new $home/part $home/restored $home/restoring
 }
+
+# write_upgrade_snapshot FREE_MIB: the size is unknown beforehand, so `head` ends the file where the room ends.
+write_upgrade_snapshot() {
+    local file=$home/before-upgrade.snapshot free_kib room code=0
+    mkdir -p $home
+    chmod 700 $home
+    rm -f $file.new
+    free_kib=$(LC_ALL=C df -Pk $home | sed -nE 's/.* ([0-9]+) +[0-9]+% .*/\1/p')
+    room=$((free_kib > $1 * 1024 ? (free_kib - $1 * 1024) * 1024 : 0))
+
+    { of_running_node snapshot create - --data $data | head -c $room >$file.new; } 2>$file.errors || code=$?
+    if [ "$(stat -c %s $file.new)" -ge $room ]; then
+        echo "The snapshot would leave less than $1 MiB free."
+        code=1
+    else
+        cat $file.errors
+    fi
+    rm $file.errors
+    [ $code = 0 ] || { rm $file.new; return 1; }
+
+    sync $file.new
+    mv $file.new $file
+    sync $home
+    echo "$file has the state for a downgrade."
+}
+
+drop_upgrade_snapshot() { rm -f $home/before-upgrade.snapshot; }
 
 # as_user USER GROUP COMMAND...
 as_user() {

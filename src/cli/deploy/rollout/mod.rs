@@ -6,6 +6,7 @@ pub(crate) mod old_broker;
 pub(crate) mod plan;
 pub(crate) mod report;
 pub(crate) mod takeover;
+mod upgrade_snapshot;
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -153,6 +154,8 @@ impl Rollout<'_> {
 
         let snapshots = self.goal.snapshots_of(board);
         match action {
+            RolloutAction::Snapshot => upgrade_snapshot::write(self, board),
+            RolloutAction::SnapshotForProgram => upgrade_snapshot::write_for_program(self, board),
             RolloutAction::Upgrade => self.upgrade(at),
             RolloutAction::Users => self.update_users(board),
             RolloutAction::CreatePlace => {

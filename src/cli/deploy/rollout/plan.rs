@@ -2,7 +2,7 @@
 //!
 //! | a run is interrupted | the next run |
 //! |---|---|
-//! | in an upgrade of FogFun | upgrades the boards that are older, or whose package is half installed |
+//! | in an upgrade of FogFun | keeps the snapshot, and upgrades the boards that are older or half installed |
 //! | after some boards switched versions | switches the others; each has kept its version from before |
 //! | during a rollback | starts again, and returns to that same version if it fails again |
 //! | before all boards have cleaned up | lets them clean up first |
@@ -11,7 +11,7 @@
 //! A reinstalled board replaces the lost member first, because until then no other board can stop without
 //! losing the majority.
 
-use super::old_broker;
+use super::{old_broker, upgrade_snapshot};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::address::SharedAddress;
 use crate::cli::deploy::application::Application;
@@ -56,6 +56,9 @@ pub(crate) struct RolloutStep {
 
 #[derive(Clone, Copy)]
 pub(crate) enum RolloutAction {
+    Snapshot,
+    /// Only a board can tell which FogFun a program in Rust contains, so this step follows its upload.
+    SnapshotForProgram,
     Upgrade,
     Users,
     CreatePlace,
@@ -183,6 +186,10 @@ pub(crate) fn steps(
         steps.extend(plan.step(RolloutAction::Users, lacks_users));
     }
 
+    let writer = upgrade_snapshot::writer(&settings.name, boards);
+    let is_first_upgrade = upgrade_snapshot::is_first_upgrade(&settings.name, files, boards);
+    steps.extend(plan.step(RolloutAction::Snapshot, |at, _| is_first_upgrade && writer == Some(at)));
+
     let is_old = |board: &BoardFacts| files.upgrade_for(board).is_some();
     steps.extend(plan.step(RolloutAction::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
     steps.extend(plan.step(RolloutAction::Stage, |at, _| plan.is_new(at)));
@@ -199,6 +206,9 @@ pub(crate) fn steps(
         let restores =
             settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
         steps.extend(plan.step(RolloutAction::Stage, |at, _| !plan.is_new(at)));
+        if !files.programs.is_empty() && !is_first_upgrade {
+            steps.extend(plan.step(RolloutAction::SnapshotForProgram, |at, _| writer == Some(at)));
+        }
         steps.extend(plan.step(RolloutAction::Restore, |at, _| restores && at == 0));
         steps.extend(
             plan.step(RolloutAction::ReadOldQueue, |at, _| !goal.brokers_to_read.is_empty() && at == 0),
@@ -382,6 +392,8 @@ impl RolloutStep {
 impl RolloutAction {
     pub(crate) fn describe(self, board: &BoardFacts, files: &ReleaseFiles) -> String {
         let text = match self {
+            Self::Snapshot => "write a snapshot before the upgrade",
+            Self::SnapshotForProgram => "write a snapshot, if the new program contains a different FogFun",
             Self::Upgrade => {
                 let build = files.upgrade_for(board).and_then(|file| file.build.as_deref());
                 &format!("install FogFun {}", build.unwrap_or_default())

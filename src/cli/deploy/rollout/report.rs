@@ -11,7 +11,6 @@ use crate::cli::deploy::application::difference::{ChangeEffect, ChangeSubject, D
 use crate::cli::deploy::application::values::StoredSettings;
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
-use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::DeploySettings;
 use crate::cli::deploy::versions::BinaryComparison;
@@ -173,7 +172,9 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[RolloutStep]) -> Result<E
     for warning in rollout.shares.warnings(rollout.settings) {
         console.warn(&warning);
     }
-    advise(rollout);
+    if let Some(advice) = devices::advise(rollout) {
+        console.say(&advice);
+    }
 
     let exit = show_status(rollout.ssh, &board)?;
     if application.origin == VersionSource::Previous
@@ -243,27 +244,4 @@ fn remedies(rollout: &Rollout<'_>) -> String {
         text += &format!("\nTo return to the last working version:\n    {deploy} --back");
     }
     text
-}
-
-fn advise(rollout: &Rollout<'_>) {
-    let Rollout { application, boards, .. } = *rollout;
-    let console = &rollout.ssh.console;
-    if let Some(advice) = devices::advise(rollout) {
-        console.say(&advice);
-    }
-    if let [board] = boards
-        && board.has_lossy_broker
-        && application.local_broker.is_some()
-    {
-        let copy = "sudo cp /usr/share/doc/fogfun/examples/mosquitto/fogfun.conf /etc/mosquitto/conf.d/ && \
-                    sudo systemctl restart mosquitto";
-        // The boards of a Rust application do not get FogFun's Debian package, which contains `fogfun.conf`.
-        let remedy = match application.package {
-            Some(_) => "See docs/reference/mosquitto.md.".to_owned(),
-            None => pasteable(&board.login, copy),
-        };
-        console.say(&format!(
-            "Mosquitto drops messages during a long downtime, unless it has FogFun's settings:\n    {remedy}"
-        ));
-    }
 }

@@ -116,8 +116,14 @@ upgrade() {
     if [ "$(installed)" ] && [ "$(service_word 1)" != /usr/bin/fogfun ]; then
         adopt_variables
         install_version /usr/bin/fogfun "$(installed)/app" "$(own_variables | grep . || echo /dev/null)"
+    elif [ "$(installed)" ]; then
+        # The new FogFun may have settings for the board's Mosquitto, even if the application is unchanged.
+        run_install /usr/bin/fogfun
     fi
 }
+
+# of_running_node WORD...: runs a command with the node's own FogFun.
+of_running_node() { "$(service_word 1)" "$@"; }
 
 create_place() { prepare_place fogfun "$1" new; }
 
@@ -135,6 +141,7 @@ stage() {
     content "$(variables_file)" >$home/part/variables
     content $home/serial >$home/part/serial
     service_option snapshots >$home/part/snapshots
+    [[ ! -f $data/declarations || -L $data/declarations ]] || cp $data/declarations $home/part/
     running=$(installed)
     [ -z "$running" ] || cp -a "$running/app" $home/part/
     ! is_rust "$running" || cp -a "$running/fogfun" $home/part/

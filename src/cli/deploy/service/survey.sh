@@ -51,7 +51,6 @@ survey_backend() {
     [ ! -x /bin/kill ] || fact has procps
     ! python3 -I -c 'import ensurepip' 2>/dev/null || fact has python3-venv
     ! python3 -I -c 'import google.protobuf' 2>/dev/null || fact has python3-protobuf
-    [ ! -d /etc/mosquitto/conf.d ] || grep -qrs ^max_queued_messages /etc/mosquitto || fact lossy-broker yes
     [ -z "$container" ] || fact other-mode yes
     [ ! -d $data/log ] || [ -e $home/restoring ] || fact data yes
     content $settings | grep -E '^[A-Za-z_0-9]+=' | sed 's/^/variable /'

@@ -54,6 +54,9 @@ upgrade() {
     label fogfun-python org.opencontainers.image.version | cut -s -d + -f 2 >$home/build
 }
 
+# of_running_node WORD...: runs a command with the node's own FogFun.
+of_running_node() { docker exec "$(container)" /fogfun "$@"; }
+
 # build BUNDLE
 build() {
     cd "$home/$1" || return
@@ -150,6 +153,8 @@ stage() {
     if [ "$4" = save ] && [ ! -d $home/previous ] && [ -d $home/current ]; then
         copy current previous
         content $home/serial >$home/previous/serial
+        declared=$(data_of "$(container)")/declarations
+        [[ ! -f $declared || -L $declared ]] || cp "$declared" $home/previous/
     fi
     build new
     ! is_rust . || require_start docker run --rm --no-healthcheck --env-file variables "$(cat image)"

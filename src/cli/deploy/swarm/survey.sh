@@ -6,6 +6,9 @@ directory_of() { echo "$home/$1"; }
 # start_needs PLACE: Docker looks at each directory that a container gets.
 start_needs() { true; }
 
+# data_of CONTAINER: `docker cp` would look at all mounts of the container, and wait for a share that hangs.
+data_of() { echo "/proc/$(docker inspect --format '{{.State.Pid}}' "$1" 2>/dev/null)/root$data"; }
+
 survey_backend() {
     [ ! -d $data/log ] || fact other-mode yes
     # Since Debian 13, the package docker.io has only the engine.
@@ -33,9 +36,7 @@ survey_backend() {
         name=$(label "$container" com.docker.stack.namespace)
         [ -d $home ] || fact by-hand yes
         docker port "$container" | sed 's/.*:/own-port /'
-        # `docker cp` would look at all mounts of the container, and wait for a share that hangs.
-        volume=/proc/$(docker inspect --format '{{.State.Pid}}' "$container")/root$data
-        for file in "$volume"/{declarations,wiring}; do
+        for file in "$(data_of "$container")"/{declarations,wiring}; do
             [[ ! -f $file || -L $file ]] || fact "${file##*/}" "$(encoded "$file")"
         done
         [ "$(docker inspect --format '{{.Image}}' "$container")" != "$(content $home/current/image)" ] ||

@@ -169,7 +169,8 @@ fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
 fn a_new_card_takes_its_place_before_another_board_stops() {
     assert_eq!(
         plan(BackendChoice::Service, &with_new_card("build 1")),
-        "install a, prepare a, start a, replace a, install cb, prepare cb, start cb, wait acb, clean acb"
+        "write b, install a, prepare a, start a, replace a, install cb, prepare cb, start cb, wait acb, \
+         clean acb"
     );
     let boards = with_new_card("version new;stack new;node 2;machine Down 1 a;machine Ready 2 b");
     let settings = settings(BackendChoice::Swarm, &boards);

@@ -3,6 +3,7 @@
 mod address;
 mod brokers;
 mod later_days;
+mod newer_states;
 mod outputs;
 mod shares;
 mod versions;
@@ -110,6 +111,23 @@ fn older_boards_are_upgraded_first_and_the_active_board_is_last() {
         plan(BackendChoice::Service, &boards),
         "install ca, prepare bca, start bca, wait bca, clean bca"
     );
+}
+
+#[test]
+fn the_active_board_writes_a_snapshot_before_the_first_board_is_upgraded() {
+    for mode in [BackendChoice::Service, BackendChoice::Swarm] {
+        let old = "node 1;stack new;build 1";
+        assert!(plan(mode, &cluster([old; 3])).starts_with("write a, install bca"));
+        assert!(plan(mode, &cluster([old, "node 1", old])).starts_with("install ca"), "a repeated run");
+        assert!(!plan(mode, &cluster(["node 1"; 3])).contains("write"), "the same FogFun");
+    }
+}
+
+#[test]
+fn a_new_board_neither_needs_a_snapshot_nor_counts_as_upgraded() {
+    let plan = |facts: &[&str]| plan(BackendChoice::Service, &boards(facts));
+    assert!(plan(&[""]).starts_with("install a"));
+    assert!(plan(&["has fogfun;build 2", "data yes;build 1", ""]).starts_with("write b, install"));
 }
 
 #[test]
