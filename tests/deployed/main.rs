@@ -155,8 +155,9 @@ fn a_version_whose_calls_fail_is_named_and_can_be_taken_back() {
         said 'change  UNIT' && said 'fogfun dlq retry --type home/room --yes --on attic' || exit 1
         counts '1 Wh False'
         sed -i 's/total/count_of_calls/' app.py
-        deploy 0 --dry-run
+        deploy 1 --dry-run
         grep '^warning: app.py.*total' ../said
+        said 'seems renamed'
         deploy 1 --back
         said 'no previous version'"#,
     );
@@ -308,7 +309,7 @@ fn a_busy_application_that_gets_no_calls_is_no_success() {
         r#"deploy 0 attic
         (set +x; while sleep 0.1; do call note || true; done) >/dev/null 2>&1 &
         for _ in {1..30}; do call count; done
-        sed -i 's/def note/def noet/; s/class Room/class Rom/' app.py
+        sed -i 's/def note/def noet/; s/class Room/class Rom/; s/total/calls/' app.py
         deploy 4
         said 'it gets no calls' && said 'fogfun deploy --back'"#,
     );
