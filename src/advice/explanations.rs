@@ -615,7 +615,7 @@ explain! {
         RecordsEmpty =>
             "An empty payload was skipped, because the `format` is `number` or `json`.";
         RecordsRetainedIgnored =>
-            "A retained record was skipped because of the topic's settings.";
+            "A topic's entry skipped a retained record: it ignores them, or has had this one.";
         RecordsUnmatched =>
             "A record was skipped, because its topic does not have the text around a capture, as in \
              `{id}_motion`.";

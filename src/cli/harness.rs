@@ -86,6 +86,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
         response_topic: None,
         correlation_data: None,
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     };
     let decoded = record_of(&subscription, &publish).map_err(|error| refusal(&publish.topic, &error))?;
 

@@ -8,6 +8,7 @@
 //! | [`web_socket`] | the handshake and the frames of WebSocket, for both sides |
 //! | [`connector`] | an ingress or egress, which joins its worker to a session or to the listener |
 //! | [`config`], [`topic`] | the settings from `module.yaml`, and their topic patterns |
+//! | [`routes`], `entry_history` | which entries of an ingress get a record, and which a retained one |
 //! | [`near_miss`] | whether a topic is a misspelling of a topic pattern |
 //! | [`publish`] | the records that leave an egress and reach an ingress |
 //! | [`mod@format`], [`record`], [`home_assistant`] | the conversions between values and PUBLISH packets |
@@ -20,6 +21,7 @@ pub mod client;
 pub mod codec;
 pub mod config;
 pub mod connector;
+mod entry_history;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake_broker;
 pub mod format;

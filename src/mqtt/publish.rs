@@ -93,4 +93,6 @@ pub struct ReceivedPublish {
     pub correlation_data: Option<Bytes>,
     /// Identifies the [overlapping filters](crate::routes) that have brought this copy of the record.
     pub subscription_ids: Vec<u32>,
+    /// For a retained record, the hashes of the ingress's entries that have had its topic, and so skip it.
+    pub had_by: Vec<u64>,
 }

@@ -14,12 +14,12 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xd0a9_a771_98f2_2ca8),
-    (Workload::Counting, 2, 0x2d75_e9ee_45bc_ba38),
-    (Workload::Counting, 3, 0x7321_f804_7eb4_00c9),
-    (Workload::Trees, 1, 0xb8c8_5dd9_8255_aa77),
-    (Workload::Trees, 2, 0xfe67_ead9_c1c5_b72b),
-    (Workload::Trees, 3, 0x597c_9bc9_b261_81e8),
+    (Workload::Counting, 1, 0xa1c2_4c24_c867_4a3d),
+    (Workload::Counting, 2, 0xdaf8_d135_9a83_8cc5),
+    (Workload::Counting, 3, 0xacad_0c53_0fc5_40ca),
+    (Workload::Trees, 1, 0xdacb_de4b_2cd2_afe1),
+    (Workload::Trees, 2, 0xf392_d6a8_f970_237e),
+    (Workload::Trees, 3, 0x5b66_6927_7f8b_308f),
 ];
 
 /// Repeats the runs.

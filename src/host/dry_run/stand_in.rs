@@ -206,6 +206,7 @@ impl DryRunConnector {
             response_topic: publish.response_topic,
             correlation_data: publish.correlation_data,
             subscription_ids: publish.subscription_ids,
+            had_by: Vec::new(),
         };
         show("in", &shown_topic(session.broker_name(), &received.topic), &received.payload, worker);
         records::accept(session, &received, worker);

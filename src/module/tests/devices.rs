@@ -20,6 +20,7 @@ fn id_of(keys: &str, topic: &str, payload: &str) -> Result<String, String> {
         response_topic: None,
         correlation_data: None,
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     };
     let record = record_of(&subscriptions[0], &publish).map_err(|error| error.to_string())?;
     Ok(record.id.unwrap().into())

@@ -137,9 +137,9 @@ impl FinishedRecords {
             .any(|it| it.place == place && it.hash == hash && it.message_id.may_equal(message_id))
     }
 
-    /// Returns whether a record with this hash was finished under any id.
-    pub(super) fn holds_anywhere(&self, hash: u64) -> bool {
-        self.records.iter().any(|record| record.hash == upper_half(hash))
+    /// Returns whether one of the `newest` records that were finished, under any id, has this hash.
+    pub(super) fn holds_among(&self, newest: usize, hash: u64) -> bool {
+        self.records.iter().rev().take(newest).any(|record| record.hash == upper_half(hash))
     }
 
     pub(super) fn count(&self) -> usize {

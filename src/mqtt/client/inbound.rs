@@ -370,15 +370,35 @@ impl InboundHandshakes {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let hash = ContentFingerprint::new(publish).hash;
-        let open = || self.window.iter().filter(|(_, entry)| entry.state != HandshakeState::Done);
-        if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
+        if self.has_accepted_since(0, publish) {
             return Some(true);
         }
         // Answer "no" only if all records of this session are still remembered. Otherwise this record may be
         // one of the forgotten ones.
-        let remembered = self.finished.count() + open().count();
+        let remembered = self.finished.count() + self.open_since(0).count();
         (remembered as u64 == self.window.next()).then_some(false)
+    }
+
+    /// Returns whether this record is known to equal the QoS 2 record number `first`, or a later one.
+    pub(super) fn has_accepted_since(&self, first: u64, publish: &Publish) -> bool {
+        if publish.qos != Qos::ExactlyOnce {
+            return false;
+        }
+        let hash = ContentFingerprint::new(publish).hash;
+        // A broker finishes its handshakes in order, so the newest finished records are the right ones.
+        let accepted = usize::try_from(self.window.next().saturating_sub(first)).unwrap_or(usize::MAX);
+        let finished = accepted.saturating_sub(self.open_since(first).count());
+        self.finished.holds_among(finished, hash) || self.open_since(first).any(|it| it.content.hash == hash)
+    }
+
+    fn open_since(&self, first: u64) -> impl Iterator<Item = &AcceptedPublish> {
+        let since = self.window.iter().filter(move |(number, _)| *number >= first);
+        since.filter(|(_, entry)| entry.state != HandshakeState::Done).map(|(_, entry)| &entry.of)
+    }
+
+    /// The number that the next QoS 2 record gets.
+    pub(super) fn next_number(&self) -> u64 {
+        self.window.next()
     }
 
     /// Acknowledges a PUBLISH without passing it to any function. Nothing has to become durable, so the

@@ -182,7 +182,7 @@ impl Session {
         }
 
         Self {
-            subscriptions: Subscriptions::new(&config, recovered.session.held),
+            subscriptions: Subscriptions::new(&config, recovered.session, &inbound),
             state: ConnectionState::Idle,
             last_connection: ConnectionNumber(0),
             wire,
@@ -690,7 +690,7 @@ impl Session {
         self.outbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
         let reuses_ids = self.inbound.reuses_ids();
         if self.identity.is_due(now, reuses_ids) {
-            self.identity.emit(now, id, &self.subscriptions.held, reuses_ids, &mut self.wire);
+            self.identity.emit(now, id, &self.subscriptions, reuses_ids, &mut self.wire);
         }
 
         let is_blocked = self.intake == IntakeState::Closed && !self.held.has_room();

@@ -15,6 +15,7 @@ use super::io::{MessageId, OutboxRecord};
 use super::location::SessionLocation;
 use super::progress::{HandshakeProgress, HandshakeStage};
 use crate::config::Qos;
+use crate::entry_history::StoredEntry;
 
 /// What an MQTT session stores about itself under its `Session` key. It is written to the log outside of
 /// epochs.
@@ -50,6 +51,12 @@ pub(super) struct SessionValue {
     /// The number of results that are sent again because of a restore. Set until the operator accepts that.
     #[n(8)]
     pub(super) repeated: Option<u64>,
+    /// The entries of an ingress's `topics`. Versions up to 0.1.5 ignore and omit them.
+    #[cbor(n(9), skip_if = "Vec::is_empty")]
+    pub(super) entries: Vec<StoredEntry>,
+    /// The number of the first QoS 2 record that the newest of the `entries` could get, unless that is 0.
+    #[n(10)]
+    pub(super) entries_since: Option<u64>,
 }
 
 /// A session that the module does not name any more.

@@ -20,6 +20,9 @@
 //! A record published while the subscription existed arrives without RETAIN, so such a change is never
 //! mistaken for a repeat.
 //!
+//! A held filter that serves a new entry of the ingress counts as a new subscription, and under MQTT 5 has
+//! retain handling 0. The [`EntryHistory`] keeps its retained records from the entries that have had them.
+//!
 //! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). The filters that the
 //! broker already has are subscribed to first, so that a record that arrives without a subscription
 //! identifier has no second copy.
@@ -30,18 +33,23 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 
+use super::inbound::InboundHandshakes;
 use super::reason::describe_reason;
-use super::stored_values::ConfirmedSubscription;
+use super::stored_values::{ConfirmedSubscription, SessionValue};
 use super::wire::OutputBuffer;
-use crate::codec::{ConnAck, Filter, Packet, RetainHandling};
+use crate::codec::{ConnAck, Filter, Packet, Publish, RetainHandling};
 use crate::config::{Protocol, Qos, RetainedPolicy, Role, SessionConfig, TopicPattern};
+use crate::entry_history::{EntryHistory, StoredEntry};
 use crate::home_assistant::birth_topics;
 use crate::routes::{self, WidestFilter};
 
 #[derive(Debug)]
 pub(super) struct Subscriptions {
     wanted: Vec<WantedSubscription>,
-    pub(super) held: Vec<ConfirmedSubscription>,
+    held: Vec<ConfirmedSubscription>,
+    history: EntryHistory,
+    /// See [`SessionValue::entries_since`].
+    entries_since: u64,
     protocol: Protocol,
     /// Whether the session is an egress, which works without its subscriptions.
     are_optional: bool,
@@ -58,6 +66,14 @@ pub(super) struct Subscriptions {
     refused: Vec<(String, Instant)>,
     /// Set while a 3.1.1 broker may still be sending retained records for a SUBSCRIBE.
     answering: Option<RetainedWait>,
+}
+
+/// What the session does with a record that has RETAIN.
+pub(super) enum RetainedVerdict {
+    /// All entries have had the record.
+    Repeat,
+    /// The record goes to the entries that match it, except these.
+    Accept { had_by: Vec<u64> },
 }
 
 /// How the broker answers a SUBSCRIBE with QoS 2. Learned again after each start.
@@ -107,7 +123,7 @@ struct RetainedWait {
 }
 
 impl Subscriptions {
-    pub(super) fn new(config: &SessionConfig, held: Vec<ConfirmedSubscription>) -> Self {
+    pub(super) fn new(config: &SessionConfig, stored: SessionValue, inbound: &InboundHandshakes) -> Self {
         let wanted = match &config.role {
             Role::Egress(egress) => {
                 let patterns = birth_topics(egress).into_iter().flat_map(|topic| TopicPattern::parse(&topic));
@@ -126,9 +142,16 @@ impl Subscriptions {
             }
         };
 
+        let held: Vec<_> = stored.held.iter().map(|held| held.filter.as_str()).collect();
+        let history = EntryHistory::recover(config.subscriptions(), &stored.entries, &held);
+        let entries_since =
+            if history.has_new_entry() { inbound.next_number() } else { stored.entries_since.unwrap_or(0) };
+
         Self {
             wanted,
-            held,
+            held: stored.held,
+            history,
+            entries_since,
             protocol: config.broker.protocol,
             are_optional: config.is_egress(),
             qos_max: Qos::ExactlyOnce,
@@ -139,6 +162,17 @@ impl Subscriptions {
             refused: Vec::new(),
             answering: None,
         }
+    }
+
+    /// Writes the confirmed subscriptions and the ingress's entries into the value that the session stores.
+    pub(super) fn store(&self, value: &mut SessionValue) {
+        value.held.clone_from(&self.held);
+        value.entries = self.entries().to_vec();
+        value.entries_since = (self.entries_since > 0).then_some(self.entries_since);
+    }
+
+    pub(super) fn entries(&self) -> &[StoredEntry] {
+        self.history.entries()
     }
 
     /// Marks all subscriptions as unconfirmed for a new connection, and notes what its broker supports.
@@ -159,7 +193,8 @@ impl Subscriptions {
         for wanted in &mut self.wanted {
             let held = self.held.iter().find(|held| held.filter == wanted.filter.filter);
             wanted.is_confirmed = false;
-            wanted.is_repeated = held.is_some_and(|held| !held.is_unanswered);
+            wanted.is_repeated =
+                held.is_some_and(|held| !held.is_unanswered && !self.history.is_due(&held.filter));
             wanted.is_followed = held.is_none_or(|held| held.is_followed);
         }
         self.expect_retained(now);
@@ -187,10 +222,12 @@ impl Subscriptions {
     }
 
     /// Starts over with a new broker session. With `session_present`, the broker has kept the subscriptions.
-    pub(super) fn start_over(&mut self, session_present: bool) {
+    pub(super) fn start_over(&mut self, config: &SessionConfig, session_present: bool) {
         if !session_present {
             self.held.clear();
+            self.history.start_over(config.subscriptions());
         }
+        self.entries_since = 0;
         self.held.iter_mut().for_each(|held| held.is_followed = false);
         for wanted in &mut self.wanted {
             wanted.is_repeated &= session_present;
@@ -246,9 +283,7 @@ impl Subscriptions {
             wire.send(&Packet::Subscribe { id, filters: filters.clone() });
             return Some(filters);
         }
-        let is_held =
-            |wanted: &&&WantedSubscription| self.held.iter().any(|held| held.filter == wanted.filter.filter);
-        let next = identified.iter().find(is_held).or(identified.first())?;
+        let next = identified.iter().find(|it| self.is_held(&it.filter.filter)).or(identified.first())?;
         let filters = vec![self.filter_of(next)];
         wire.send(&Packet::SubscribeIdentified {
             id,
@@ -261,11 +296,18 @@ impl Subscriptions {
     /// Returns the filter with the QoS and retain handling to request on this connection.
     fn filter_of(&self, wanted: &WantedSubscription) -> Filter {
         let Filter { filter, qos, retain_handling } = wanted.filter.clone();
-        Filter {
-            filter,
-            qos: qos.min(self.requested_qos_max()),
-            retain_handling: if wanted.is_repeated { RetainHandling::Never } else { retain_handling },
-        }
+        let retain_handling = if wanted.is_repeated {
+            RetainHandling::Never
+        } else if self.is_held(&filter) && self.history.is_due(&filter) {
+            RetainHandling::Always
+        } else {
+            retain_handling
+        };
+        Filter { filter, qos: qos.min(self.requested_qos_max()), retain_handling }
+    }
+
+    fn is_held(&self, filter: &str) -> bool {
+        self.held.iter().any(|held| held.filter == filter)
     }
 
     fn requested_qos_max(&self) -> Qos {
@@ -280,8 +322,8 @@ impl Subscriptions {
         self.protocol == Protocol::V311 && self.qos_2 != Qos2Answer::Late && !is_granted
     }
 
-    /// Handles SUBACK. Returns whether the list of confirmed subscriptions has changed, and so must be
-    /// stored.
+    /// Handles SUBACK. Returns whether the confirmed subscriptions or the entries have changed, and so must
+    /// be stored.
     pub(super) fn on_suback(&mut self, now: Instant, reasons: &[u8], wire: &mut OutputBuffer) -> bool {
         if self.qos_2 == Qos2Answer::Missing && reasons.contains(&(Qos::ExactlyOnce as u8)) {
             // This is the late answer to the abandoned QoS 2 request. The request after it lowered the
@@ -301,6 +343,7 @@ impl Subscriptions {
         };
 
         let before = self.held.clone();
+        let mut have_entries_changed = false;
         let qos_max = self.requested_qos_max();
         let filters_retained = self.filters_retained();
         for (filter, reason) in
@@ -328,6 +371,7 @@ impl Subscriptions {
                 wire.error(AlarmKind::QosGrantedLower, text);
             }
 
+            have_entries_changed |= self.history.on_requested(&filter.filter);
             let is_unanswered = filters_retained && wanted.is_plain() && !wanted.is_repeated;
             let is_followed = filters_retained && wanted.is_followed;
             let new = ConfirmedSubscription {
@@ -343,7 +387,7 @@ impl Subscriptions {
             }
         }
 
-        before != self.held
+        have_entries_changed || before != self.held
     }
 
     fn on_refused(&mut self, now: Instant, filter: String, reason: u8, wire: &mut OutputBuffer) {
@@ -386,17 +430,30 @@ impl Subscriptions {
         self.request.take_if(|request| is_answered(&request.of)).map(|request| request.of)
     }
 
-    /// Returns whether a record with RETAIN is a repeat caused by a repeated SUBSCRIBE. `remembers` returns
-    /// whether the session has accepted the record before, or `None` if that is unknown.
-    pub(super) fn is_given_again(&self, topic: &str, remembers: impl FnOnce() -> Option<bool>) -> bool {
+    /// Decides which entries get a record with RETAIN.
+    pub(super) fn judge_retained(
+        &self,
+        topic: &str,
+        publish: &Publish,
+        inbound: &InboundHandshakes,
+    ) -> RetainedVerdict {
         let takes = |wanted: &&WantedSubscription| wanted.is_plain() && wanted.pattern.filter_matches(topic);
-        match self.wanted.iter().find(takes) {
-            Some(wanted) if self.answering.is_some() => {
-                let is_known = remembers().filter(|is_known| *is_known || wanted.is_followed);
-                is_known.unwrap_or(wanted.is_repeated)
+        let was_accepted = || inbound.has_accepted_since(self.entries_since, publish);
+        let (is_repeat, had_by) = match self.wanted.iter().find(takes) {
+            // Retain handling 0 is sent twice if the connection breaks before its SUBACK. Overlapping filters
+            // bring equal copies that are not repeats.
+            Some(_) if self.protocol == Protocol::V5 => {
+                let may_be_repeat = !self.history.is_empty() && publish.subscription_ids.is_empty();
+                (may_be_repeat && was_accepted(), self.history.had_by(topic))
             }
-            _ => false,
-        }
+            Some(wanted) if self.answering.is_some() && wanted.is_repeated => {
+                let is_certainly_new = wanted.is_followed && inbound.remembers(publish) == Some(false);
+                (!is_certainly_new, Vec::new())
+            }
+            Some(_) if self.answering.is_some() => (was_accepted(), self.history.had_by(topic)),
+            _ => (false, Vec::new()),
+        };
+        if is_repeat { RetainedVerdict::Repeat } else { RetainedVerdict::Accept { had_by } }
     }
 
     /// Returns when to send a PINGREQ that shows whether the broker ignores a request, or has sent all

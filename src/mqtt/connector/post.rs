@@ -57,6 +57,8 @@ struct ReceivedValue<'a> {
     subscription_ids: Vec<u32>,
     #[n(9)]
     oversize: Option<usize>,
+    #[cbor(n(10), skip_if = "Vec::is_empty")]
+    had_by: Vec<u64>,
 }
 
 impl SessionMessage {
@@ -86,6 +88,7 @@ impl SessionMessage {
                     correlation_data: publish.correlation_data.as_deref(),
                     subscription_ids: publish.subscription_ids,
                     oversize,
+                    had_by: publish.had_by,
                 };
                 encode(&value, &mut bytes);
                 RECEIVED
@@ -117,6 +120,7 @@ impl SessionMessage {
                     response_topic: value.response_topic,
                     correlation_data: value.correlation_data.map(|data| data.to_vec().into()),
                     subscription_ids: value.subscription_ids,
+                    had_by: value.had_by,
                 };
                 Some(Self::Received { publish, oversize: value.oversize })
             }
@@ -154,16 +158,20 @@ mod tests {
             response_topic: Some("r".into()),
             correlation_data: Some("c".into()),
             subscription_ids: vec![7],
+            had_by: Vec::new(),
         };
         let result = b"\xA6\x00\x61t\x01\x41x\x02\x02\x03\xF4\x04\x60\x05\x81\x82\x6Dfogfun-egress\x63a/b";
         let refused = [b"\xA3\x00\x58\x22", &result[..], b"\x01\x62no\x02\xF5"].concat();
         let received =
             b"\xAA\x00\x61t\x01\x41x\x02\x01\x03\xF5\x04\xF4\x05\x81\x82\x61a\x61b\x06\x61r\x07\x41c\
                          \x08\x81\x07\x09\x05";
+        let skipped = ReceivedPublish { had_by: vec![3], ..publish.clone() };
+        let received_skipped = [b"\xAB", &received[1..], b"\x0A\x81\x03"].concat();
         for (post, bytes) in [
             (SessionMessage::Result(record.clone()), &result[..]),
             (SessionMessage::Refused { record, reason: "no".into(), scope: RefusalScope::Topic }, &refused),
             (SessionMessage::Received { publish, oversize: Some(5) }, received),
+            (SessionMessage::Received { publish: skipped, oversize: Some(5) }, &received_skipped),
         ] {
             let value = post.clone().into_value();
             assert_eq!(value.bytes(), bytes);

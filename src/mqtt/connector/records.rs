@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::post::SessionMessage;
 use crate::client::session::RefusalScope;
-use crate::config::{PayloadFormat, Qos, RetainedPolicy, SessionConfig, Subscription};
+use crate::config::{PayloadFormat, Qos, SessionConfig, Subscription};
 use crate::format::{explained, record_of};
 use crate::listener::record::Record;
 use crate::publish::{OutboxRecord, ReceivedPublish};
@@ -190,7 +190,7 @@ fn decode<'a>(
     publish: &ReceivedPublish,
     unconfirmed: u16,
 ) -> Decoding<'a> {
-    if publish.retain && subscription.retained == RetainedPolicy::Ignored {
+    if publish.retain && !subscription.takes_retained_record(&publish.had_by) {
         return Err(UndecodableReason::Ignored(Counter::RecordsRetainedIgnored));
     }
     // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
@@ -317,6 +317,7 @@ pub(super) fn publish_of(envelope: &Envelope) -> ReceivedPublish {
         response_topic: None,
         correlation_data: None,
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     }
 }
 

@@ -38,6 +38,7 @@ fn publish(payload: &[u8]) -> ReceivedPublish {
         response_topic: Some("answer".into()),
         correlation_data: Some(Bytes::from_static(b"\xff")),
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     }
 }
 

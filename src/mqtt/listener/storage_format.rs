@@ -18,6 +18,8 @@ use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::entry_history::StoredEntry;
+
 #[derive(Encode, Decode, Default)]
 pub(super) struct StoredSession<'a> {
     #[n(0)]
@@ -109,6 +111,10 @@ pub(super) struct StoredFilter<'a> {
     /// skipped.
     #[n(4)]
     pub(super) sent_ahead: Option<Vec<u64>>,
+    /// Only under the empty filter of an ingress: the entries of its `topics`. Versions up to 0.1.5 delete
+    /// that key when they start.
+    #[n(5)]
+    pub(super) entries: Option<Vec<StoredEntry>>,
 }
 
 #[derive(Encode, Decode, Default)]

@@ -44,6 +44,7 @@ pub(super) fn record(
         response_topic: None,
         correlation_data: None,
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     };
     let sessions =
         application.mqtt().filter(|session| broker.is_none_or(|name| session.broker_name() == name));

@@ -215,6 +215,7 @@ fn a_record_whose_message_id_cannot_be_looked_up_waits_for_the_repair() {
             response_topic: None,
             correlation_data: None,
             subscription_ids: Vec::new(),
+            had_by: Vec::new(),
         };
         bench.receive(&publish);
         bench.live();

@@ -22,6 +22,8 @@ use crate::io::{ConnectorIndex, WorkerInput};
 pub(super) struct Linked {
     pub(super) bench: Bench,
     pub(super) broker: Broker,
+    /// The protocol of the node's sessions.
+    pub(super) protocol: Protocol,
     /// What the peer has heard, in order.
     pub(super) heard: Vec<Publish>,
     /// The node's PUBLISH packets, whether the broker has taken them or not.
@@ -80,6 +82,7 @@ impl Linked {
         let mut linked = Self {
             bench,
             broker: Broker::new(settings),
+            protocol: Protocol::V5,
             heard: Vec::new(),
             attempts: 0,
             client_ids: Vec::new(),
@@ -127,6 +130,13 @@ impl Linked {
     pub(super) fn publish(&mut self, topic: &str, payload: String) {
         let publish = Publish::new(topic.to_owned(), payload, Qos::ExactlyOnce);
         self.send_as_peer(&Packet::Publish(Publish { id: 1, ..publish }));
+        self.send_as_peer(&Packet::PubRel { id: 1, reason: 0 });
+    }
+
+    /// Has the peer publish a retained record with QoS 2.
+    pub(super) fn retain(&mut self, topic: &str, payload: &str) {
+        let publish = Publish::new(topic.to_owned(), payload.to_owned(), Qos::ExactlyOnce);
+        self.send_as_peer(&Packet::Publish(Publish { id: 1, retain: true, ..publish }));
         self.send_as_peer(&Packet::PubRel { id: 1, reason: 0 });
     }
 
@@ -208,7 +218,9 @@ impl Linked {
         while let Some(output) = self.broker.poll_output() {
             has_moved = true;
             match output {
-                BrokerOutput::Transmit { connection: PEER, bytes } => self.heard.extend(publishes(&bytes)),
+                BrokerOutput::Transmit { connection: PEER, bytes } => {
+                    self.heard.extend(publishes(&bytes, Protocol::V5))
+                }
                 BrokerOutput::Transmit { connection, bytes } => {
                     if let Some(socket) = self.sockets.get_mut(&connection) {
                         socket.unread.push_back(UnreadBytes { bytes, steps_left: self.delay_steps });
@@ -277,7 +289,7 @@ impl Linked {
         if self.is_one_way {
             return;
         }
-        match read(&mut BytesMut::from(&bytes[..]), Protocol::V5, u32::MAX) {
+        match read(&mut BytesMut::from(&bytes[..]), self.protocol, u32::MAX) {
             Ok(Some(Packet::Connect(connect))) => {
                 if self.barred_id.is_some_and(|part| connect.client_id.contains(part)) {
                     return self.disconnect(connection);
@@ -288,12 +300,13 @@ impl Linked {
             Ok(Some(Packet::PubRel { .. })) if self.ignores_pubrel => return,
             _ => {}
         }
-        if self.closes_at_refusal && publishes(&bytes).iter().any(|it| it.topic.starts_with(b"refused/")) {
+        let is_refused = |publish: &Publish| publish.topic.starts_with(b"refused/");
+        if self.closes_at_refusal && publishes(&bytes, self.protocol).iter().any(is_refused) {
             return self.broker.lose_session(self.bench.now, &self.sockets[&connection].client_id);
         }
 
         let bytes = if self.ignores_qos_2 { without_qos_2(&bytes) } else { bytes };
-        let attempts = publishes(&bytes).len();
+        let attempts = publishes(&bytes, self.protocol).len();
         self.attempts += attempts;
         if attempts > 0 && self.discards > 0 {
             self.discards -= 1;
@@ -330,10 +343,10 @@ impl Linked {
     }
 }
 
-fn publishes(bytes: &[u8]) -> Vec<Publish> {
+fn publishes(bytes: &[u8], protocol: Protocol) -> Vec<Publish> {
     let mut stream = BytesMut::from(bytes);
     let mut publishes = Vec::new();
-    while let Some(packet) = read(&mut stream, Protocol::V5, u32::MAX).unwrap() {
+    while let Some(packet) = read(&mut stream, protocol, u32::MAX).unwrap() {
         if let Packet::Publish(publish) = packet {
             publishes.push(publish);
         }

@@ -19,6 +19,7 @@ mod records_in;
 mod records_out;
 mod relay;
 mod retained;
+mod retained_once;
 mod sites;
 mod stored;
 pub(super) mod symptoms;

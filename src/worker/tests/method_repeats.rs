@@ -62,6 +62,7 @@ impl Shop {
             response_topic: None,
             correlation_data: None,
             subscription_ids: Vec::new(),
+            had_by: Vec::new(),
         });
         self.receivers()
     }

@@ -32,6 +32,7 @@ fn receive(bench: &mut Bench, topic: &str, qos: Qos, payload: &'static str) {
         response_topic: None,
         correlation_data: None,
         subscription_ids: Vec::new(),
+        had_by: Vec::new(),
     };
     bench.receive(&publish);
     bench.settle();

@@ -97,6 +97,7 @@ impl Session {
         self.reports.connected(ack.wants_reports);
         self.takeovers.is_site = ack.wants_reports;
         self.identity.note_declared(now, ack.is_declared);
+        self.identity.note_entries(now, &self.subscriptions);
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }
@@ -148,10 +149,9 @@ impl Session {
         if old > 0 {
             self.report_renewal(now, cause, again);
         }
-        self.subscriptions.start_over(session_present);
+        self.subscriptions.start_over(&self.config, session_present);
         let id = self.config.name.as_str();
-        let held = &self.subscriptions.held;
-        self.identity.renew(now, id, held, self.inbound.reuses_ids(), &mut self.wire);
+        self.identity.renew(now, id, &self.subscriptions, self.inbound.reuses_ids(), &mut self.wire);
     }
 
     /// Deletes the records of the outbox, and returns how many. The next connection discards the broker's

@@ -12,14 +12,15 @@ use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
 
 use crate::client::location::SessionLocation;
-use crate::client::stored_values::{ConfirmedSubscription, RecoveredSession, SessionValue};
+use crate::client::stored_values::{RecoveredSession, SessionValue};
+use crate::client::subscriptions::Subscriptions;
 use crate::client::wire::OutputBuffer;
 use crate::config::SessionConfig;
 
 #[derive(Debug)]
 pub(super) struct SessionIdentity {
-    /// The value to store next under the `Session` key. Its `held` and `reuses_ids` are updated only at a
-    /// write.
+    /// The value to store next under the `Session` key. Its subscriptions, entries and `reuses_ids` are
+    /// updated only at a write.
     value: SessionValue,
     /// The broker and client id that module.yaml now specifies for the session.
     location: SessionLocation,
@@ -152,6 +153,14 @@ impl SessionIdentity {
         }
     }
 
+    /// Schedules a write if module.yaml has changed the ingress's entries. The log must have them before the
+    /// first record that they get.
+    pub(super) fn note_entries(&mut self, now: Instant, subscriptions: &Subscriptions) {
+        if subscriptions.entries() != self.value.entries {
+            self.on_changed(now);
+        }
+    }
+
     /// The problem that `status` shows after this site was restored and resends results, until the operator
     /// accepts it.
     pub(super) fn problem(&self) -> Option<ConnectorProblem> {
@@ -172,7 +181,7 @@ impl SessionIdentity {
         &mut self,
         now: Instant,
         id: &str,
-        held: &[ConfirmedSubscription],
+        subscriptions: &Subscriptions,
         reuses_ids: bool,
         wire: &mut OutputBuffer,
     ) {
@@ -183,7 +192,7 @@ impl SessionIdentity {
         self.value.is_outdated = false;
         self.value.is_left = false;
         self.was_absent = false;
-        self.entry = self.emit(now, id, held, reuses_ids, wire);
+        self.entry = self.emit(now, id, subscriptions, reuses_ids, wire);
     }
 
     /// Returns the former brokers and client ids whose sessions must be discarded. Does so only once per
@@ -217,11 +226,11 @@ impl SessionIdentity {
         &mut self,
         now: Instant,
         id: &str,
-        held: &[ConfirmedSubscription],
+        subscriptions: &Subscriptions,
         reuses_ids: bool,
         wire: &mut OutputBuffer,
     ) -> u64 {
-        self.value.held = held.to_vec();
+        subscriptions.store(&mut self.value);
         self.value.reuses_ids = reuses_ids;
         self.due = None;
         let mut bytes = Vec::new();

@@ -4,6 +4,7 @@ use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
 
 use super::*;
+use crate::client::subscriptions::RetainedVerdict;
 
 impl Session {
     pub(super) fn on_publish(&mut self, now: Instant, mut incoming: IncomingPublish) {
@@ -56,13 +57,18 @@ impl Session {
         {
             return;
         }
-        let remembers = || self.inbound.remembers(&publish);
-        if publish.retain && self.subscriptions.is_given_again(&topic, remembers) {
+        let verdict = if publish.retain {
+            self.subscriptions.judge_retained(&topic, &publish, &self.inbound)
+        } else {
+            RetainedVerdict::Accept { had_by: Vec::new() }
+        };
+        let RetainedVerdict::Accept { had_by } = verdict else {
             let text = "the broker resent a retained record after a reconnect; the duplicate was ignored";
             self.wire.event(AlarmKind::RetainedAgain, format!("{topic}: {text}"));
             self.inbound.decline(&publish, &mut self.wire);
             return;
-        }
+        };
+
         self.inbound.accept(&publish, &self.wire);
         if let Some(count) = self.received_by_qos.get_mut(publish.qos as usize)
             && !self.config.is_egress()
@@ -79,6 +85,7 @@ impl Session {
             response_topic: publish.response_topic,
             correlation_data: publish.correlation_data,
             subscription_ids: publish.subscription_ids,
+            had_by,
         };
         self.wire.outputs.push_back(match oversize {
             None => SessionOutput::Publish(received),

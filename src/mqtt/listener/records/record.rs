@@ -52,6 +52,10 @@ pub(crate) struct RecordFields<'a> {
     /// `Some(true)` if the publisher is a site of this hub.
     #[n(10)]
     pub(crate) is_of_site: Option<bool>,
+    /// Set if this is a retained value for an ingress, some of whose entries have had it:
+    /// [`ReceivedPublish::had_by`], as u64 BE each.
+    #[cbor(b(11), with = "minicbor::bytes")]
+    pub(in crate::listener) had_by: Option<&'a [u8]>,
 }
 
 /// Why a record is sent to another connector.
@@ -118,12 +122,14 @@ impl Record {
         Self::new(&RecordFields { is_queued: Some(true), ..self.fields() })
     }
 
-    pub(in crate::listener) fn for_subscription(&self, subscription_id: Option<u32>) -> Self {
-        if subscription_id.is_some() {
-            Self::new(&RecordFields { subscription_id, ..self.fields() })
-        } else {
-            self.clone()
+    /// Addresses a retained value to the entries of one filter of an ingress, except those that have had it.
+    pub(in crate::listener) fn for_subscription(&self, subscription_id: Option<u32>, had_by: &[u64]) -> Self {
+        if subscription_id.is_none() && had_by.is_empty() {
+            return self.clone();
         }
+        let hashes: Vec<u8> = had_by.iter().flat_map(|entry| entry.to_be_bytes()).collect();
+        let had_by = (!hashes.is_empty()).then_some(hashes.as_slice());
+        Self::new(&RecordFields { subscription_id, had_by, ..self.fields() })
     }
 
     /// Returns `None` if the stored bytes are not a valid record.
@@ -174,6 +180,7 @@ impl Record {
 
     /// Converts this record, decoded as `fields`, into the form in which an ingress receives it.
     pub(crate) fn received(&self, fields: &RecordFields<'_>, purpose: ForwardReason) -> ReceivedPublish {
+        let (had_by, _) = fields.had_by.unwrap_or_default().as_chunks();
         let mut publish = ReceivedPublish {
             topic: fields.topic.into(),
             payload: self.slice(fields.payload),
@@ -184,6 +191,7 @@ impl Record {
             response_topic: None,
             correlation_data: None,
             subscription_ids: fields.subscription_id.into_iter().collect(),
+            had_by: had_by.iter().copied().map(u64::from_be_bytes).collect(),
         };
         let mut properties = PacketCursor(fields.properties);
         while let Ok(one) = properties.property() {

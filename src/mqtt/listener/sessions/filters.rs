@@ -343,6 +343,7 @@ impl SessionSubscriptions {
             identifier: options.identifier,
             retained_after: reading.map(|reading| reading.after.as_slice().into()),
             sent_ahead: reading.map(|reading| reading.sent_ahead.clone()).filter(|all| !all.is_empty()),
+            entries: None,
         };
         context.write(filter_key(self.session_number, filter), Some(to_cbor(&stored)));
     }

@@ -233,6 +233,7 @@ impl PacketReader {
             is_queued: None,
             subscription_id: None,
             is_of_site,
+            had_by: None,
         };
 
         let topic = TopicHash::new(topic);

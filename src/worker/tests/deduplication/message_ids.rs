@@ -88,6 +88,7 @@ impl Till {
             response_topic: None,
             correlation_data: None,
             subscription_ids: Vec::new(),
+            had_by: Vec::new(),
         });
     }
 

@@ -127,6 +127,25 @@ fn a_retained_record_that_changed_while_the_broker_had_forgotten_the_subscriptio
 }
 
 #[test]
+fn a_record_that_is_certainly_new_reaches_the_entries_that_have_had_its_topic() {
+    let mut before = older_listener();
+    answer_probe(&mut before);
+    let config = ingress(Protocol::V311, Qos::ExactlyOnce, &["in/+", "in/a"]);
+    let mut bench = Bench::recover(config, SessionStart::Resume, before.log.clone());
+    for (id, payload, skipping) in [(1, "a", 1), (2, "b", 0)] {
+        bench.connack(true);
+        grant(&mut bench, vec![2]);
+        bench.receive(&retained(id, false, "in/a", payload));
+        bench.commit();
+        bench.receive(&Packet::PubRel { id, reason: 0 });
+        bench.sync();
+        assert_eq!(bench.published.pop().unwrap().had_by.len(), skipping);
+        answer_probe(&mut bench);
+        bench.lose_connection();
+    }
+}
+
+#[test]
 fn a_retained_record_that_never_came_is_not_taken_for_a_repeat() {
     // When the connection breaks, one record is finished, one is in flight, and one is still queued.
     let mut bench = older_listener();
