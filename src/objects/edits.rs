@@ -311,14 +311,6 @@ fn check_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Ve
             "the stored values of {title} {old}. The new `expires` applies once a method assigns them"
         ));
     }
-    if let Some(topic) = &now.topic
-        && now.topic != before.topic
-    {
-        problems.push(format!(
-            "the stored values of {title} are published to `{topic}` only when they \
-            change"
-        ));
-    }
     if let (Some(topic), None) = (&before.topic, &now.topic) {
         problems.push(format!(
             "{title} is no longer published, but the broker keeps its values on `{topic}`. Clear each of \

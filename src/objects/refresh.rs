@@ -2,8 +2,8 @@
 //!
 //! A field is published only when it changes. So after each connect, this state machine compares the fields
 //! that are entities with their retained values, and their settings with those that were last announced. It
-//! then asks the objects to publish or announce the difference. docs/internals/protocols/objects.md has the
-//! rule.
+//! then asks the objects to publish or announce the difference. After a lost session, it also fills the empty
+//! topics of the other published fields. docs/internals/protocols/objects.md has the rule.
 //!
 //! | file | decides |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | `attempt` | the order of an attempt's requests |
 //! | `rule` | what each object must publish and announce |
 //! | `settings` | which entities have changed |
+//! | `plain_fields` | when the fields that are not entities are restored |
 //! | `retained` | whether a retained value equals a stored one |
 //!
 //! Invariants:
@@ -19,6 +20,7 @@
 //! - One request is open at a time, and the requests occupy the workers at most a fifth of the time.
 
 mod attempt;
+mod plain_fields;
 mod retained;
 mod rule;
 mod settings;
@@ -30,7 +32,8 @@ use attempt::{RefreshAttempt, RefreshFailure, RefreshScope};
 pub use attempt::{RefreshIoRequest, RefreshIoResponse};
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::ConnectorIndex;
-use fogfun_module::Application;
+use fogfun_module::{Application, DeclaredSettings};
+use fogfun_mqtt::config::SessionConfig;
 pub use retained::RetainedValues;
 
 /// Decides which fields are published or announced again.
@@ -83,7 +86,7 @@ impl FieldRefresh {
         if application.is_dry || !application.has_classes() {
             return None;
         }
-        let is_at_listener = application.at_listener.iter().any(|it| !settings::entities_of(it).is_empty());
+        let is_at_listener = application.at_listener.iter().any(is_compared);
         Some(Self {
             application: Arc::clone(application),
             state: RefreshState::Idle,
@@ -143,11 +146,11 @@ impl FieldRefresh {
 
     fn on_connected(&mut self, now: Instant, connector: ConnectorIndex) {
         let Some(session) = self.application.at_brokers.get(connector.0) else { return };
-        if settings::entities_of(session).is_empty() {
+        if !is_compared(session) {
             return;
         }
         let is_first = self.connected.insert(connector);
-        if is_first || rule::may_repeat(session) {
+        if is_first || plain_fields::may_repeat(session) {
             self.compare_by(now + SETTLE_TIME);
         }
     }
@@ -210,10 +213,14 @@ impl FieldRefresh {
         }
         self.failures = 0;
         self.warning = Some(format!(
-            "cannot compare the fields that Home Assistant shows with the broker's retained values, so they \
-             may be out of date: {failure}"
+            "cannot compare the published fields with the broker's retained values, so those may be missing \
+             or out of date: {failure}"
         ));
     }
+}
+
+fn is_compared(egress: &DeclaredSettings<SessionConfig>) -> bool {
+    !settings::entities_of(egress).is_empty() || plain_fields::is_plain(egress)
 }
 
 /// The wait before a comparison, because the other sessions connect at about the same time and still have

@@ -18,6 +18,14 @@ use crate::support::{boards, ingress, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const METER: &str = include_str!("classes/meter.py");
+const DOORS: &str = include_str!("classes/doors.py");
+const DOOR_LOG: &str = "
+class Log(Function, app=app, id='all'):
+    lines: int = Field(0, publish='out/lines')
+    @on('in/#')
+    def seen(self, text: str):
+        self.lines += 1
+";
 
 /// Starts a node whose meter `007` has had one reading.
 fn with_meter() -> Option<(Home, Node)> {
@@ -110,7 +118,7 @@ fn a_field_is_restored_although_python_starts_after_the_last_attempt() {
     let fails = format!("import os\nassert not os.path.exists({obstacle:?})\n");
     node.write_file("app.py", &format!("{METER}\n{fails}"));
     node.start();
-    wait_until("the last attempt has failed", HANG, || node.log().contains("cannot compare the fields"));
+    wait_until("the last attempt has failed", HANG, || node.log().contains("cannot compare the published"));
     let starts = || node.log().matches("is serving").count();
     assert_eq!(starts(), 1);
     std::fs::remove_file(obstacle).unwrap();
@@ -207,6 +215,57 @@ fn a_broker_that_has_lost_its_values_gets_the_fields_again_but_no_output() {
     wait_topic(&out, "out/007/litres", "5");
     wait_topic(&out, "out/007/open", "true");
     assert_eq!(topics(&out).len(), 2);
+}
+
+/// Starts a node that has counted one retained opening of each door.
+fn with_doors(doors: &[&str]) -> Option<(Home, Node)> {
+    let home = Home::new("out/#")?;
+    let mut node = Node::new(Path::new(FOGFUN), "", &[]);
+    home.prepare(&mut node);
+    replace_by_app(&node, DOORS);
+    start(&mut node);
+    for door in doors {
+        ingress::send(home.broker.port, &format!("in/{door}"), "1", true);
+        wait_topic(&home.out, &format!("out/{door}/count"), "1");
+    }
+    Some((home, node))
+}
+
+#[test]
+fn a_class_with_a_wider_topic_repeats_no_retained_record_for_the_others() {
+    let Some((home, mut node)) = with_doors(&["front", "back"]) else { return };
+    expect(&node, "state delete home/door back --yes", 0, "removed");
+
+    // The broker sends each further opening behind the retained records of the start.
+    for (code, count) in [(format!("{DOORS}{DOOR_LOG}"), "11"), (DOORS.to_owned(), "21")] {
+        node.stop();
+        node.write_file("app.py", &code);
+        start(&mut node);
+        ingress::send(home.broker.port, "in/front", "10", false);
+        wait_topic(&home.out, "out/front/count", count);
+        wait_topic(&home.out, "out/lines", "3");
+        assert!(!topics(&home.out).contains_key("out/back/count"), "the removed door is back");
+    }
+}
+
+#[test]
+fn a_plain_field_follows_a_new_topic_and_returns_after_a_lost_session() {
+    let Some((Home { out, mut broker, .. }, mut node)) = with_doors(&["front"]) else { return };
+    node.stop();
+    node.write_file("app.py", &DOORS.replace("{id}/count", "{id}/openings"));
+    start(&mut node);
+    wait_topic(&out, "out/front/openings", "1");
+    drop(out);
+
+    // A result that is still under way would be repeated.
+    wait_until("all results have left", WAIT_MAX, || {
+        Status::from(node.status().0).connectors().all(|connector| connector.outbox_entries == 0)
+    });
+    broker.kill();
+    broker.forget();
+    broker.start_again();
+    let out = Subscriber::start(broker.port, Version::Mqtt5, "new", "out/#", Qos::ExactlyOnce);
+    wait_topic(&out, "out/front/openings", "1");
 }
 
 #[test]

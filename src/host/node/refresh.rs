@@ -103,6 +103,7 @@ impl FieldRefreshDriver {
             }
             RefreshIoRequest::Admin(request) => match admin::request(&self.inbox, *request).await {
                 Some(AdminAnswer::Reply(reply)) => RefreshIoResponse::Admin(reply),
+                Some(AdminAnswer::Status(status)) => RefreshIoResponse::Status(status),
                 _ => RefreshIoResponse::Failed("the node is not committing changes".to_owned()),
             },
         }

@@ -1,11 +1,12 @@
 //! One attempt to compare all classes, as a series of requests.
 //!
 //! 1. It reads the stored settings of the entities, and stores which of them have changed.
-//! 2. It reads the declarations, and the listener's retained values.
+//! 2. It reads the sessions of the egresses, the declarations, and the listener's retained values.
 //! 3. For each class, it reads the broker's retained values, lists the objects, and sends them requests.
-//! 4. It stores which fields all objects have announced.
+//!    Plain fields come last, in passes of their own, so that a refused read of them costs no entity.
+//! 4. It stores which fields all objects have announced or restored.
 //!
-//! After a crash before the last step, the next attempt asks for these announcements again. A failure skips
+//! After a crash before the last step, the next attempt makes these requests again. A failure skips
 //! only the work that depends on it.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,10 +15,11 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_advice::table::RowReader;
 use fogfun_core::admin::objects::{Class, ObjectAsk};
-use fogfun_core::admin::{AdminReply, AdminRequest};
+use fogfun_core::admin::{AdminReply, AdminRequest, Status};
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_module::Application;
 
+use super::plain_fields::{EgressSession, is_plain};
 use super::retained::RetainedValues;
 use super::rule::{ClassRefreshPlanner, RetainedValuesByLocation};
 use super::settings::EgressSettings;
@@ -41,6 +43,8 @@ pub enum RefreshIoResponse {
     Retained(RetainedValues),
     /// The committed reply of the workers.
     Admin(AdminReply),
+    /// The answer to [`AdminRequest::Status`].
+    Status(Box<Status>),
     /// Why the request failed.
     Failed(String),
 }
@@ -54,6 +58,8 @@ pub(super) struct RefreshAttempt {
     steps: VecDeque<RefreshStep>,
     /// `None` while the stored settings are unknown.
     settings: Option<EgressSettings>,
+    /// The egresses whose plain fields must be restored.
+    due_sessions: Vec<EgressSession>,
     retained: RetainedValuesByLocation,
 }
 
@@ -75,6 +81,7 @@ pub(super) enum RefreshFailure {
 enum RefreshStep {
     ReadSettings,
     StoreSettings,
+    ReadSessions,
     ReadDeclarations,
     ReadListener { after: Option<String> },
     ReadBroker(ConnectorIndex, Vec<String>),
@@ -88,12 +95,17 @@ struct ObjectScan {
     asks: VecDeque<ObjectAsk>,
     /// Whether all objects so far were listed, and have carried out their requests.
     is_complete: bool,
+    /// Whether all requests so far were answered, even if with an error.
+    is_answered: bool,
 }
 
 impl RefreshAttempt {
     pub(super) fn new(now: Instant, application: &Arc<Application>, scope: RefreshScope) -> Self {
         let mut steps = VecDeque::from([RefreshStep::ReadSettings, RefreshStep::StoreSettings]);
         if scope == RefreshScope::Comparison {
+            if application.mqtt().any(is_plain) {
+                steps.push_back(RefreshStep::ReadSessions);
+            }
             steps.push_back(RefreshStep::ReadDeclarations);
         }
         Self {
@@ -103,6 +115,7 @@ impl RefreshAttempt {
             application: Arc::clone(application),
             steps,
             settings: None,
+            due_sessions: Vec::new(),
             retained: RetainedValuesByLocation::default(),
         }
     }
@@ -121,6 +134,7 @@ impl RefreshAttempt {
                     return Some(RefreshIoRequest::Retained(*egress, filters.clone()));
                 }
                 RefreshStep::ReadSettings => Some(AdminRequest::EntitySettingsGet),
+                RefreshStep::ReadSessions => Some(AdminRequest::Status),
                 RefreshStep::StoreSettings => {
                     self.settings.as_mut().and_then(EgressSettings::request_to_store)
                 }
@@ -133,10 +147,15 @@ impl RefreshAttempt {
                 return Some(RefreshIoRequest::Admin(Box::new(request)));
             }
             if let Some(RefreshStep::Compare(pass)) = self.steps.pop_front()
-                && pass.is_complete
                 && let Some(settings) = &mut self.settings
             {
-                pass.rule.note_announced(settings);
+                if pass.is_complete {
+                    pass.rule.note_announced(settings);
+                }
+                // An object that fails each time must not make every reconnect repeat the others' values.
+                if pass.is_answered {
+                    pass.rule.note_restored(settings, &self.retained);
+                }
             }
         }
     }
@@ -153,6 +172,11 @@ impl RefreshAttempt {
             }
             (RefreshStep::StoreSettings, RefreshIoResponse::Admin(AdminReply::Done { .. })) => {}
             (RefreshStep::ReadSettings | RefreshStep::StoreSettings, _) => self.settings = None,
+            (_, RefreshIoResponse::Status(status)) => {
+                if let Some(settings) = &mut self.settings {
+                    self.due_sessions = settings.restored.due(&self.application, &status);
+                }
+            }
             (_, RefreshIoResponse::Declarations(classes)) => self.plan(&classes),
             (_, RefreshIoResponse::Retained(values)) => self.retained.at_broker = Some(values),
             (_, RefreshIoResponse::Admin(AdminReply::Retained { records, next })) => {
@@ -177,7 +201,8 @@ impl RefreshAttempt {
     }
 
     fn plan(&mut self, classes: &BTreeMap<String, Class>) {
-        let rules = ClassRefreshPlanner::for_all_classes(&self.application, classes, self.settings.as_ref());
+        let mut rules = ClassRefreshPlanner::for_entities(&self.application, classes, self.settings.as_ref());
+        rules.extend(ClassRefreshPlanner::for_plain_fields(&self.application, classes, &self.due_sessions));
         if rules.iter().any(ClassRefreshPlanner::reads_listener) {
             self.steps.push_back(RefreshStep::ReadListener { after: None });
         }
@@ -186,7 +211,8 @@ impl RefreshAttempt {
                 self.steps.push_back(RefreshStep::ReadBroker(egress, filters));
             }
             let reader = RowReader::new(&rule.function_type, None);
-            let pass = ObjectScan { rule, reader, asks: VecDeque::new(), is_complete: true };
+            let pass =
+                ObjectScan { rule, reader, asks: VecDeque::new(), is_complete: true, is_answered: true };
             self.steps.push_back(RefreshStep::Compare(Box::new(pass)));
         }
         self.steps.push_back(RefreshStep::StoreSettings);
@@ -227,6 +253,7 @@ impl ObjectScan {
             }
             AdminReply::Objects { answers } => {
                 self.is_complete &= answers.iter().all(|it| it.unanswered.is_none() && it.error.is_none());
+                self.is_answered &= answers.iter().all(|it| it.unanswered.is_none());
             }
             AdminReply::Damaged { rest: Some(rest), .. } => {
                 self.is_complete = false;

@@ -14,6 +14,7 @@ use fogfun_module::{Application, DeclaredSettings};
 use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::{discovery_topic, is_control};
 
+use super::plain_fields::{EgressSession, may_repeat};
 use super::retained::RetainedValues;
 use super::settings::{EgressSettings, entities_of};
 
@@ -22,7 +23,7 @@ pub(super) struct ClassRefreshPlanner {
     pub(super) function_type: String,
     application: Arc<Application>,
     class: Class,
-    fields: Vec<EntityField>,
+    fields: Vec<PublishedField>,
     owner: TopicOwner,
 }
 
@@ -40,7 +41,7 @@ enum TopicOwner {
     Ambiguous,
 }
 
-struct EntityField {
+struct PublishedField {
     field: Field,
     /// The field's topic, in which `{id}` is not filled in.
     topic: String,
@@ -58,6 +59,8 @@ enum RetainedLocation {
 }
 
 enum DiscoveryState {
+    /// The field is not an entity. It is restored for this session of its egress.
+    Plain(EgressSession),
     /// The stored settings cannot be read, so nothing is announced.
     Unknown,
     Current,
@@ -67,19 +70,29 @@ enum DiscoveryState {
     },
 }
 
-/// Whether the node may publish a value of this egress again. A subscriber at a named broker could take it
-/// for a command, and a broker with `oneSession` may close the node's connection when a second one opens.
-pub(super) fn may_repeat(session: &DeclaredSettings<SessionConfig>) -> bool {
-    let is_retained = matches!(&session.role, Role::Egress(egress) if egress.retain);
-    is_retained && session.broker_name().is_none() && !session.has_one_session()
-}
-
 impl ClassRefreshPlanner {
-    /// Returns a rule for each class that may have something to publish or announce.
-    pub(super) fn for_all_classes(
+    /// Returns a rule for each class whose entities may have something to publish or announce.
+    pub(super) fn for_entities(
         application: &Arc<Application>,
         classes: &BTreeMap<String, Class>,
         settings: Option<&EgressSettings>,
+    ) -> Vec<Self> {
+        Self::for_all_classes(application, classes, |rule, field| rule.add_entities(field, classes, settings))
+    }
+
+    /// Returns a rule for each class that has plain fields in one of the `due` sessions.
+    pub(super) fn for_plain_fields(
+        application: &Arc<Application>,
+        classes: &BTreeMap<String, Class>,
+        due: &[EgressSession],
+    ) -> Vec<Self> {
+        Self::for_all_classes(application, classes, |rule, field| rule.add_plain(field, classes, due))
+    }
+
+    fn for_all_classes(
+        application: &Arc<Application>,
+        classes: &BTreeMap<String, Class>,
+        add_field: impl Fn(&mut Self, &Field),
     ) -> Vec<Self> {
         let mut rules = Vec::new();
         for (function_type, class) in classes {
@@ -91,7 +104,7 @@ impl ClassRefreshPlanner {
                 owner: TopicOwner::NotListed,
             };
             for field in &class.fields {
-                rule.add_field(field, classes, settings);
+                add_field(&mut rule, field);
             }
             if rule.fields.iter().any(|field| field.place.is_some() || field.is_due()) {
                 rules.push(rule);
@@ -100,17 +113,16 @@ impl ClassRefreshPlanner {
         rules
     }
 
-    fn add_field(
+    fn add_entities(
         &mut self,
         field: &Field,
         classes: &BTreeMap<String, Class>,
         settings: Option<&EgressSettings>,
     ) {
         let Some(topic) = &field.topic else { return };
-        let all_fields = classes.values().flat_map(|class| &class.fields);
-        let has_topic = |other: &&Field| other.topic == field.topic && !other.has_broker;
-        let is_contested = !topic.contains("{id}") && all_fields.filter(has_topic).count() > 1;
-        for (place, session) in egresses_of(&self.application, field) {
+        let is_contested = is_contested(topic, classes);
+        let egresses = egresses_of(&self.application, field);
+        for (place, session) in egresses.filter(|(_, session)| !entities_of(session).is_empty()) {
             let egress = session.name.to_string();
             let announcement = match settings {
                 None => DiscoveryState::Unknown,
@@ -119,13 +131,32 @@ impl ClassRefreshPlanner {
                 }
                 Some(settings) => DiscoveryState::Due { replaced: settings.replaced(&egress) },
             };
-            self.fields.push(EntityField {
+            self.fields.push(PublishedField {
                 field: field.clone(),
                 topic: topic.clone(),
                 egress,
                 is_control: entities_of(session).iter().any(is_control),
                 place: (may_repeat(session) && !is_contested).then_some(place),
                 announcement,
+            });
+        }
+    }
+
+    fn add_plain(&mut self, field: &Field, classes: &BTreeMap<String, Class>, due: &[EgressSession]) {
+        let Some(topic) = &field.topic else { return };
+        let has_entities = egresses_of(&self.application, field).any(|(_, it)| !entities_of(it).is_empty());
+        if has_entities || is_contested(topic, classes) {
+            return;
+        }
+        for (place, egress) in egresses_of(&self.application, field) {
+            let Some(session) = due.iter().find(|it| it.egress == egress.name.as_str()) else { continue };
+            self.fields.push(PublishedField {
+                field: field.clone(),
+                topic: topic.clone(),
+                egress: session.egress.clone(),
+                is_control: false,
+                place: Some(place),
+                announcement: DiscoveryState::Plain(session.clone()),
             });
         }
     }
@@ -159,7 +190,7 @@ impl ClassRefreshPlanner {
         // no record that would bring its own back.
         let has_lost = refresh.is_some();
         let announce = self.announce(&row.id, |field| match &field.announcement {
-            DiscoveryState::Unknown => false,
+            DiscoveryState::Plain(_) | DiscoveryState::Unknown => false,
             DiscoveryState::Current => has_lost && field.is_control && !field.is_published(&row),
             DiscoveryState::Due { replaced } => field.is_shown(&row) || !replaced.is_empty(),
         });
@@ -199,20 +230,33 @@ impl ClassRefreshPlanner {
         }
     }
 
+    /// Records that all objects of the class have restored those plain fields whose topics could be read.
+    pub(super) fn note_restored(&self, settings: &mut EgressSettings, retained: &RetainedValuesByLocation) {
+        for field in &self.fields {
+            if let DiscoveryState::Plain(session) = &field.announcement
+                && field.values_in(retained).is_some()
+            {
+                settings.restored.note_restored(session);
+            }
+        }
+    }
+
     fn refresh<'a>(
         &self,
         row: &Row,
-        fields: impl Iterator<Item = &'a EntityField>,
+        fields: impl Iterator<Item = &'a PublishedField>,
         retained: &RetainedValuesByLocation,
     ) -> Option<ObjectAsk> {
         let is_subscribed = |topic: &str| self.application.mqtt().any(|it| it.pattern_of(topic).is_some());
         let outdated =
             fields.filter(|it| it.is_outdated(row, retained) && !is_subscribed(&it.topic_of(&row.id)));
-        let states: Vec<_> = outdated.map(|it| it.field.state.clone()).collect();
+        let mut states: Vec<_> = outdated.map(|it| it.field.state.clone()).collect();
+        // A field is listed once for each egress that has its topic.
+        states.dedup();
         if states.is_empty() { None } else { self.ask(&row.id, ObjectRequest::Refresh { states }) }
     }
 
-    fn announce(&self, id: &str, is_wanted: impl Fn(&EntityField) -> bool) -> Option<ObjectAsk> {
+    fn announce(&self, id: &str, is_wanted: impl Fn(&PublishedField) -> bool) -> Option<ObjectAsk> {
         let wanted = self.fields.iter().filter(|field| is_wanted(field));
         let states: BTreeMap<_, _> =
             wanted.map(|it| (it.field.state.clone(), it.replaced_topics(id))).collect();
@@ -226,7 +270,14 @@ impl ClassRefreshPlanner {
     }
 }
 
-/// Returns the egresses that have the field's topic and entities.
+/// Whether several fields have this topic without an id, so that its last value is unknown.
+fn is_contested(topic: &str, classes: &BTreeMap<String, Class>) -> bool {
+    let all_fields = classes.values().flat_map(|class| &class.fields);
+    let has_topic = |field: &&Field| field.topic.as_deref() == Some(topic) && !field.has_broker;
+    !topic.contains("{id}") && all_fields.filter(has_topic).count() > 1
+}
+
+/// Returns the egresses that have the field's topic.
 fn egresses_of<'a>(
     application: &'a Application,
     field: &'a Field,
@@ -238,12 +289,11 @@ fn egresses_of<'a>(
     at_brokers.chain(at_listener).filter(move |(_, session)| {
         let Role::Egress(egress) = &session.role else { return false };
         egress.topic.as_ref().map(|topic| &topic.text) == template.as_ref()
-            && !egress.home_assistant.is_empty()
             && (session.broker_name().is_some() || !field.has_broker)
     })
 }
 
-impl EntityField {
+impl PublishedField {
     fn is_due(&self) -> bool {
         matches!(self.announcement, DiscoveryState::Due { .. })
     }
@@ -260,14 +310,21 @@ impl EntityField {
         self.is_control || self.field.default.is_some() || self.is_published(row)
     }
 
+    fn values_in<'a>(&self, retained: &'a RetainedValuesByLocation) -> Option<&'a RetainedValues> {
+        match self.place? {
+            RetainedLocation::Broker(_) => retained.at_broker.as_ref(),
+            RetainedLocation::Listener => retained.at_listener.as_ref(),
+        }
+    }
+
     fn is_outdated(&self, row: &Row, retained: &RetainedValuesByLocation) -> bool {
-        let values = match self.place {
-            Some(RetainedLocation::Broker(_)) => &retained.at_broker,
-            Some(RetainedLocation::Listener) => &retained.at_listener,
-            None => return false,
-        };
-        let Some(values) = values else { return false };
+        let Some(values) = self.values_in(retained) else { return false };
         let topic = self.topic_of(&row.id);
+        // A different value on the topic of a plain field may be another writer's command.
+        if matches!(self.announcement, DiscoveryState::Plain(_)) && values.contains(&topic) {
+            return false;
+        }
+
         if let Some(stored) = row.cells.get(&self.field.state) {
             return !values.shows(&topic, stored);
         }

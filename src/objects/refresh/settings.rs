@@ -1,4 +1,5 @@
 //! Remembers the settings of each egress's entities, and the fields whose objects have all announced them.
+//! For the egresses without entities, it keeps the [`RestoredSessions`].
 //!
 //! The worker stores this as one value, so it is replicated and backed up with the objects. Unlike an
 //! egress's own record of an announcement, it does not expire. docs/internals/formats/keys.md has the format.
@@ -11,10 +12,22 @@ use fogfun_mqtt::config::{DiscoveryEntity, Role, SessionConfig};
 use fogfun_mqtt::home_assistant::settings_hash;
 use serde::{Deserialize, Serialize};
 
-/// Both maps are keyed by the name of the egress.
+use super::plain_fields::RestoredSessions;
+
 pub(super) struct EgressSettings {
+    /// The egresses with entities, by their names.
     current: BTreeMap<String, OfEgress>,
-    stored: BTreeMap<String, OfEgress>,
+    pub(super) restored: RestoredSessions,
+    stored: StoredSettings,
+}
+
+#[derive(Serialize, Deserialize, Default, PartialEq)]
+struct StoredSettings {
+    /// Versions up to 0.1.5 take this for an egress that is gone, and delete it.
+    #[serde(rename = "fogfun/plain-fields")]
+    restored: Option<RestoredSessions>,
+    #[serde(flatten)]
+    egresses: BTreeMap<String, OfEgress>,
 }
 
 #[derive(Serialize, Deserialize, Default, Clone, PartialEq)]
@@ -49,13 +62,14 @@ pub(super) fn entities_of(session: &SessionConfig) -> &[DiscoveryEntity] {
 impl EgressSettings {
     /// Compares the application with the stored `json`. If that is empty or unreadable, all entities are new.
     pub(super) fn new(application: &Application, json: &str) -> Self {
-        let stored: BTreeMap<String, OfEgress> = serde_json::from_str(json).unwrap_or_default();
+        let stored: StoredSettings = serde_json::from_str(json).unwrap_or_default();
         let mut current = BTreeMap::new();
         for session in application.mqtt().filter(|session| !entities_of(session).is_empty()) {
-            let before = stored.get(session.name.as_str()).cloned().unwrap_or_default();
+            let before = stored.egresses.get(session.name.as_str()).cloned().unwrap_or_default();
             current.insert(session.name.to_string(), before.updated(session));
         }
-        Self { current, stored }
+        let restored = RestoredSessions::new(application, stored.restored.as_ref());
+        Self { current, restored, stored }
     }
 
     pub(super) fn is_announced(&self, egress: &str, field: &str) -> bool {
@@ -81,11 +95,13 @@ impl EgressSettings {
 
     /// Returns `None` if nothing has changed, so a start with unchanged settings writes nothing.
     pub(super) fn request_to_store(&mut self) -> Option<AdminRequest> {
-        if self.current == self.stored {
+        let current =
+            StoredSettings { restored: Some(self.restored.clone()), egresses: self.current.clone() };
+        if current == self.stored {
             return None;
         }
-        self.stored = self.current.clone();
-        Some(AdminRequest::EntitySettingsSet { json: serde_json::to_string(&self.current).ok()? })
+        self.stored = current;
+        Some(AdminRequest::EntitySettingsSet { json: serde_json::to_string(&self.stored).ok()? })
     }
 }
 

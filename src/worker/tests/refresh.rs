@@ -2,6 +2,7 @@
 
 mod home;
 mod model;
+mod plain_fields;
 
 use std::time::Duration;
 

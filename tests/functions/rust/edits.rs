@@ -191,9 +191,11 @@ fn field_cases() -> Vec<Case> {
             .python(", home_assistant={}", "", ":33:")
             .rust(&with_entity(), meter!({ #[publish("shown")] shown: i64 }), ""),
         warns("Meter.kept still expire 60 s").python("Field(0, expires=60)", "0", ""),
-        warns("are published to `kept` only when they change")
-            .python("expires=60", "expires=60, publish='kept'", "")
-            .rust(&count, meter!({ #[publish("kept")] count: i64 }), ""),
+        quiet().python("expires=60", "expires=60, publish='kept'", "").rust(
+            &count,
+            meter!({ #[publish("kept")] count: i64 }),
+            "",
+        ),
     ]
 }
 

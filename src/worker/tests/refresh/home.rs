@@ -16,7 +16,7 @@ use fogfun_objects::{App, State, function};
 
 use crate::io::ConnectorIndex;
 use crate::tests::bench::{Bench, limits};
-use crate::tests::linked::{Linked, application};
+use crate::tests::linked::{Linked, application, status};
 
 pub(super) struct Home {
     pub(super) linked: Linked,
@@ -138,6 +138,13 @@ impl Home {
         self.on_connected();
     }
 
+    /// Breaks the node's connections, and lets it return to its sessions.
+    pub(super) fn reconnect(&mut self) {
+        self.linked.cut();
+        self.linked.reconnect();
+        self.on_connected();
+    }
+
     /// Lets the stored announcements expire. The node must restart afterwards.
     pub(super) fn pass_40_days(&mut self) {
         self.linked.cut();
@@ -193,6 +200,9 @@ impl Home {
         let response = match request {
             RefreshIoRequest::Declarations => RefreshIoResponse::Declarations(self.classes.clone()),
             RefreshIoRequest::Retained(_, filters) => self.read_retained(&filters),
+            RefreshIoRequest::Admin(request) if *request == AdminRequest::Status => {
+                RefreshIoResponse::Status(Box::new(status(&mut self.linked)))
+            }
             RefreshIoRequest::Admin(request) => RefreshIoResponse::Admin(self.ask(&request)),
         };
         self.refresh.handle_input(self.linked.bench.now, RefreshInput::Response(response));
@@ -219,7 +229,7 @@ impl Home {
         RefreshIoResponse::Retained(values)
     }
 
-    fn ask(&mut self, request: &AdminRequest) -> AdminReply {
+    pub(super) fn ask(&mut self, request: &AdminRequest) -> AdminReply {
         if self.objects_fail
             && let AdminRequest::Objects { asks, .. } = request
         {

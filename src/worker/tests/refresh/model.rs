@@ -176,9 +176,7 @@ impl Model {
     fn check_values(&self) {
         let mut retained = values(self.home.retained.clone());
         retained.retain(|(topic, _)| topic != "m/last");
-        let mut expected = self.values();
-        expected.retain(|record| self.entity_of(&record.0).is_some() || retained.contains(record));
-        assert_eq!(retained, expected);
+        assert_eq!(retained, self.values());
     }
 
     fn check_entities(&self) {
