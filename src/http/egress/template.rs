@@ -377,7 +377,7 @@ mod tests {
     fn url(template: &str, id: &str, value: &str) -> Result<String, String> {
         let template = UrlTemplate::parse(template, &mut |_| 0).map_err(|error| error.to_string())?;
         with_filling(id, value, |filling| template.fill(filling))
-            .map(|url| url.to_string())
+            .map(|url| format!("{}{}", template.origin(), url.path))
             .map_err(|error| error.to_string())
     }
 
