@@ -1,40 +1,45 @@
 //! Warns before the results that wait for a worker's egresses fill their storage, which stops all functions.
 
-use fogfun_core::admin::WorkerStatus;
 use fogfun_core::admin::wording::duration;
+use fogfun_core::admin::{ConnectorStatus, IntakeLimit, WorkerStatus};
 
 use super::{AlarmKind, Problem};
 
 pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
     // The egress with the largest backlog reports the storage that all of them fill.
     let waiting = worker.connectors.iter().filter(|egress| egress.backlog_percent.is_some());
-    let egress = waiting
+    let largest = waiting
         .clone()
-        .max_by_key(|it| (it.backlog_percent, it.backlog_full_in_ms.is_some(), it.outbox_entries))?;
-    let percent = egress.backlog_percent?.min(100);
+        .max_by_key(|it| (it.backlog_percent, it.backlog_full_in_ms.is_some(), it.outbox_entries));
+    let (egress, percent, is_slow) = match largest {
+        Some(egress) => (egress, egress.backlog_percent?.min(100), egress.outrun_since_ms.is_some()),
+        None => (slow_egress_with_full_backlog(worker)?, 100, true),
+    };
     let is_soon = percent > 0 && egress.backlog_full_in_ms.is_some_and(|ms| ms < SOON_MS);
     if percent < PERCENT_MIN && !is_soon {
         return None;
     }
 
     let outlook = match egress.backlog_full_in_ms {
-        _ if percent == 100 => String::new(),
+        _ if percent == 100 => {
+            ". So all functions stop, and the node accepts no records until some results have left".to_owned()
+        }
         Some(ms) => format!(". It will be full in about {}, and then all functions stop", duration(ms)),
         None => ". When it is full, all functions stop".to_owned(),
     };
     let name = &egress.name;
     let text = match waiting.count() {
-        1 => format!("The results that wait for {name} fill {percent} % of its storage{outlook}"),
+        0 | 1 => format!("The results that wait for {name} fill {percent} % of its storage{outlook}"),
         all => format!(
             "The results that wait for {all} egresses fill {percent} % of their storage, and {name} has the \
              most{outlook}"
         ),
     };
 
-    let advice = if egress.outrun_since_ms.is_some() && egress.calls_function {
+    let advice = if is_slow && egress.calls_function {
         "The output's function is too slow. Send less, make it faster, or raise its `batch`. You lose the \
          results if you drop them."
-    } else if egress.outrun_since_ms.is_some() {
+    } else if is_slow {
         "Their receiver is too slow. Send less, or make it faster. For an HTTP server, also raise \
          `requestsMax` (`requests_max` in Python and Rust). You lose the results if you drop them."
     } else if egress.has_expiry {
@@ -51,6 +56,16 @@ pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
         Problem::new(AlarmKind::BacklogFilling, text, advice)
             .with_command(&format!("fogfun messages drop {name}")),
     )
+}
+
+/// A backlog that is full at a start, or when its peer returns, cannot grow. So the worker does not find its
+/// egress outrun, and only the closed intake shows that the peer is too slow.
+fn slow_egress_with_full_backlog(worker: &WorkerStatus) -> Option<&ConnectorStatus> {
+    if worker.intake_closed.as_ref()?.why != IntakeLimit::Backlog {
+        return None;
+    }
+    let sending = worker.connectors.iter().filter(|it| it.is_connected() && it.outbox_entries > 0);
+    sending.max_by_key(|egress| egress.outbox_entries)
 }
 
 /// `status` warns once an egress's waiting results fill this percentage of its storage. The free space then

@@ -15,7 +15,7 @@
 //!   password and an absent subscriber do not count as stalls.
 //! - A stall that another problem explains is not reported twice.
 
-use fogfun_core::admin::ConnectorStatus;
+use fogfun_core::admin::{ConnectorStatus, QueueKind};
 
 use super::{
     AlarmKind, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Problem, Status, UnixTimeConverter, because,
@@ -52,9 +52,15 @@ pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<Stri
     if let Some(owner) = status.connectors().find_map(|connector| connector.waits_for.as_ref()) {
         return Some(format!("{owner} to send its results"));
     }
+
+    // A backlog from before a start or an outage may only shrink, and so never count as outrun.
+    let mut late = status.queues();
+    late.retain(|it| it.kind == QueueKind::Results && it.length > FEW_RESULTS && it.age_ms >= GRACE_MS);
+    let is_late = |egress: &ConnectorStatus| late.iter().any(|queue| queue.name == egress.name);
+
     let mut connectors = status.connectors().filter(|connector| connector.flink.is_none());
-    let connector =
-        connectors.find(|it| has_lasted(it.unmoved_since_ms) || has_lasted(it.outrun_since_ms))?;
+    let connector = connectors
+        .find(|it| has_lasted(it.unmoved_since_ms) || has_lasted(it.outrun_since_ms) || is_late(it))?;
     Some(format!("{} to send its results", connector.name))
 }
 
@@ -128,6 +134,9 @@ pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &UnixTimeC
 /// How long an egress may send none of its waiting results before it counts as stuck. Chosen: longer than a
 /// connection takes to time out and reconnect.
 const RESULTS_STUCK_AFTER_MS: u64 = 30_000;
+
+/// The headline does not mention so few results for their age alone, because they may wait for a slow `rate`.
+const FEW_RESULTS: u64 = 2;
 
 #[cfg(test)]
 mod tests {

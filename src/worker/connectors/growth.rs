@@ -1,7 +1,9 @@
 //! Watches how the waiting results grow: whether they outrun a connected peer, and how fast the backlogs fill
 //! their storage, so that `status` can warn before the worker pauses.
 
-use embassy_time::Instant;
+use std::ops::Range;
+
+use embassy_time::{Duration, Instant};
 
 #[derive(Default, Debug)]
 pub(super) struct BacklogGrowth {
@@ -51,6 +53,8 @@ impl BacklogGrowth {
 pub(super) struct OutrunDetector {
     lowest_bytes: u64,
     since: Option<Instant>,
+    /// The last period in which the egress was outrun.
+    previous: Option<Range<Instant>>,
 }
 
 /// The results in an egress's outbox and backlog.
@@ -68,9 +72,12 @@ impl OutrunDetector {
 
         let grown = bytes - self.lowest_bytes;
         if grown > outbox_bytes_max / 4 * 3 {
-            self.since.get_or_insert(now);
-        } else if grown <= outbox_bytes_max / 2 {
-            self.since = None;
+            let continued = self.previous.take().filter(|period| now < period.end + REFILL_TIME);
+            self.since.get_or_insert(continued.map_or(now, |period| period.start));
+        } else if grown <= outbox_bytes_max / 2
+            && let Some(since) = self.since.take()
+        {
+            self.previous = Some(since..now);
         }
     }
 
@@ -79,3 +86,7 @@ impl OutrunDetector {
         self.since
     }
 }
+
+/// Work that has waited for an egress soon outruns it again. Within this time, that continues the same
+/// period, so that `status` keeps naming the egress. Chosen: Kafka needs a fetch or two.
+const REFILL_TIME: Duration = Duration::from_secs(2);

@@ -367,3 +367,49 @@ fn status_blames_the_peer_for_the_work_that_waits_for_it() {
         assert!(problem.text.contains("test/peer") && problem.advice.contains("`batch`"), "{problem:?}");
     }
 }
+
+#[test]
+fn status_names_a_slow_peer_whose_backlog_only_shrinks() {
+    let mut site = Site::new(&FUNCTION.replace("batch: 10", "batch: 10, timeout: 5 s"), 1);
+    measure(&mut site.bench, 0..FLOOD);
+    site.seconds(7, 0);
+    site.seconds(7, 10);
+    for _ in 0..80 {
+        site.second(10);
+        assert_eq!(site.health().headline, "Running, and waiting for test/peer to send its results");
+    }
+
+    site.drain(FLOOD);
+    assert_eq!(site.health().headline, "All is well");
+}
+
+#[test]
+fn status_names_the_peer_all_the_time_that_an_object_waits_for_it() {
+    for results_a_second in [10, 40] {
+        let mut site = Site::new(FUNCTION, 1);
+        site.bench.send(&address("test/counter", "a"), "0");
+        site.seconds(7, results_a_second);
+        for _ in 0..30 {
+            site.second(results_a_second);
+            assert_eq!(site.health().headline, "Running, and waiting for test/peer to send its results");
+        }
+    }
+}
+
+#[test]
+fn status_says_what_a_full_backlog_stops_also_after_an_outage() {
+    let mut site = Site::new(&FUNCTION.replace("batch: 10", "batch: 10, timeout: 5 s"), 1);
+    site.bench.limits.backlog_bytes_max = 1_000_000;
+    site.bench.restart(1);
+    measure(&mut site.bench, 0..1_000);
+    (1_000..1_600).for_each(|number| site.bench.send(&address("test/meter", "0"), number.to_string()));
+
+    for outage_seconds in [0, 7] {
+        site.seconds(outage_seconds, 0);
+        site.seconds(7, 10);
+        let problems = site.health().problems;
+        let problem = problems.iter().find(|it| it.kind == "backlog-filling").unwrap();
+        let outlook = "100 % of its storage. So all functions stop, and the node accepts no records";
+        assert!(problem.text.contains(outlook) && problem.advice.contains("too slow"), "{problem:?}");
+    }
+}
