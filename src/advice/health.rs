@@ -427,6 +427,9 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     let (which, link) = if is_function {
         let id = percent_encoded(newest.map_or("", |newest| &newest.id));
         (format!("--type {of}"), format!("why/{of}/{id}"))
+    } else if is_reused {
+        // The list must show all that the advised retry sends, which includes other ingresses.
+        (format!("--reason {kind}"), "letters".to_owned())
     } else {
         (format!("--id {of} --reason {kind}"), "letters".to_owned())
     };
@@ -445,14 +448,16 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
                  outdated set points and commands, because a retry would send them last."
             }
             (true, _) if is_reused => {
-                "The node is not accepting messages until there are fewer dead letters. If the device's \
-                 counter has restarted, or its id is constant, run `fogfun dlq retry --reason reused --yes`. \
-                 If these are repeats with a new time, drop them."
+                "The node is not accepting messages until there are fewer dead letters. They may come from \
+                 several devices, so list them first. If each device's counter has restarted, or its id is \
+                 constant, run `fogfun dlq retry --reason reused --yes`. If some are repeats with a new time, \
+                 drop those by their keys before that."
             }
             (false, _) if is_reused => {
-                "If the device's counter has restarted, or its id is constant, these are new records: run \
-                 `fogfun dlq retry --reason reused --yes`, and let the device send random ids. If they are \
-                 repeats with a new time, drop them."
+                "They may come from several devices, so list them first. If each device's counter has \
+                 restarted, or its id is constant, all are new records: run \
+                 `fogfun dlq retry --reason reused --yes`, and let the devices send random ids. If some are \
+                 repeats with a new time, drop those by their keys before that."
             }
             (true, _) => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, then \

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | `skipped` | by a reason | by a reason |
 //! | `reused` | always | by its kind as the reason, or by its group |
-//! | `reused-quiet` | by a reason | by its kind as the reason, but never retried that way |
+//! | `reused-quiet` | by its kind as the reason | by its kind as the reason, but never retried that way |
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -201,7 +201,7 @@ impl<'a> ParsedLetterFilter<'a> {
             (Some(DeadLetterKind::Reused), SelectionPurpose::Change) => {
                 is_named || self.letter_group.is_some()
             }
-            (Some(DeadLetterKind::ReusedQuiet), SelectionPurpose::Change) => is_named,
+            (Some(DeadLetterKind::ReusedQuiet), _) => is_named,
             _ => self.reason.is_some() || !DeadLetterKind::is_quiet(kind),
         }
     }

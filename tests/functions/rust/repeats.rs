@@ -108,6 +108,20 @@ fn a_reused_id_does_not_count_and_the_tenth_in_a_row_fails() -> Result {
 }
 
 #[test]
+fn the_repeats_of_a_radio_are_not_in_the_row_of_a_restarted_counter() -> Result {
+    let mut harness = harness::<Till>();
+    let pause = Duration::from_secs(1);
+    sell(&mut harness, 1, 0..15, pause)?;
+    sell(&mut harness, 2, 14..15, pause)?;
+    for number in 0..9 {
+        sell(&mut harness, 3, number..number + 1, pause)?;
+        sell(&mut harness, 4, number..number + 1, pause)?;
+    }
+    assert_says(&failure(sell(&mut harness, 3, 9..10, pause)), "the message id `9` is reused");
+    Ok(())
+}
+
+#[test]
 fn a_key_may_contain_the_characters_of_a_pointer() -> Result {
     assert_eq!(calls("odd/a", &[r#"{"a/b~c": 1}"#; 2])?, 1);
     Ok(())

@@ -14,7 +14,13 @@
 //!
 //! A known id with another payload is *reused*. The list remembers that payload too, so that its own repeat
 //! is recognised. It also counts the reuses in a row: a few are a radio's retries, and many are new records
-//! of a device whose counter has restarted.
+//! of a device whose counter has restarted, or whose id is constant. A radio's retry follows its record at
+//! once, so it must not join the row of a restarted counter. Hence there are two rows:
+//!
+//! | a reuse has | its row ends with | a long row shows |
+//! |---|---|---|
+//! | the id of the record before it | any other id | a constant id |
+//! | an earlier id | a new id | a restarted counter |
 //!
 //! The stored value is an expiry time and [the entries](super::entry), the oldest first. Ordinarily these are
 //! short. After a burst or a reuse they are long, and follow a header:
@@ -23,9 +29,9 @@
 //! |---|---|
 //! | 6 | [`HEADER_MARK`] |
 //! | 1 | 1 if the list has an id of a burst |
-//! | 1 | the reuses in a row, up to [`REUSES_ALARMING`] |
+//! | 1 | the length of each row in four bits, up to [`REUSES_ALARMING`]: first that of earlier ids |
 //! | 8 | the batches that have joined the archive |
-//! | 8 each | below that number of reuses, the number of the dead letter of each |
+//! | 8 each | for each row below that length, in the same order, the numbers of its dead letters |
 
 use super::entry::{IdEntry, IdMatch, RecordHashes};
 use crate::connector::RENEWAL_MS;
@@ -43,10 +49,13 @@ pub struct RecentIds {
     busy_until_ms: u64,
     has_burst: bool,
     archived_batches: u64,
-    reuses: ReuseStreak,
+    earlier_id_reuses: ReuseStreak,
+    newest_id_reuses: ReuseStreak,
+    /// Whether the record just inserted has the id of the one before it. This is not stored.
+    is_id_unchanged: bool,
 }
 
-/// The records with a reused id since the last new id.
+/// A row of records with a reused id.
 #[derive(Debug)]
 enum ReuseStreak {
     /// The numbers of their quiet dead letters.
@@ -57,6 +66,31 @@ enum ReuseStreak {
 impl Default for ReuseStreak {
     fn default() -> Self {
         Self::Quiet(Vec::new())
+    }
+}
+
+impl ReuseStreak {
+    fn length(&self) -> u8 {
+        match self {
+            Self::Quiet(letters) => u8::try_from(letters.len()).unwrap_or(u8::MAX),
+            Self::Alarming => REUSES_ALARMING,
+        }
+    }
+
+    /// Reads a row of this length, and returns it with the bytes that follow it.
+    fn decode(length: u8, data: &[u8]) -> Option<(Self, &[u8])> {
+        if length >= REUSES_ALARMING {
+            return Some((Self::Alarming, data));
+        }
+        let (letters, rest) = data.split_at_checked(usize::from(length) * size_of::<u64>())?;
+        let letters = letters.as_chunks().0.iter().copied().map(u64::from_be_bytes);
+        Some((Self::Quiet(letters.collect()), rest))
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        if let Self::Quiet(letters) = self {
+            out.extend(letters.iter().flat_map(|letter| letter.to_be_bytes()));
+        }
     }
 }
 
@@ -105,8 +139,13 @@ impl RecentIds {
         if found == IdMatch::Repeat && (is_burst || self.search(record) == IdMatch::Repeat) {
             return ArchiveChange::None;
         }
+
+        self.is_id_unchanged = self.entries.last().is_some_and(|newest| newest.has_id_of(record.entry()));
+        if !self.is_id_unchanged {
+            self.newest_id_reuses = ReuseStreak::default();
+        }
         if found == IdMatch::New {
-            self.reuses = ReuseStreak::default();
+            self.earlier_id_reuses = ReuseStreak::default();
         }
 
         if self.has_burst && self.entries.len() >= BATCH_ENTRIES {
@@ -125,25 +164,24 @@ impl RecentIds {
         self.entries.drain(..self.entries.len().saturating_sub(remembered.max(1).into()));
     }
 
-    /// Whether another reuse makes so many in a row that they are probably new records.
+    /// Whether the reuse just inserted makes so many in a row that they are probably new records.
     pub fn is_next_reuse_alarming(&self) -> bool {
-        match &self.reuses {
-            ReuseStreak::Quiet(letters) => letters.len() + 1 >= REUSES_ALARMING.into(),
-            ReuseStreak::Alarming => true,
-        }
+        let row = if self.is_id_unchanged { &self.newest_id_reuses } else { &self.earlier_id_reuses };
+        row.length() >= REUSES_ALARMING - 1
     }
 
-    /// Counts a reuse, whose dead letter has this number. Returns the numbers of the earlier letters that are
-    /// no longer quiet.
+    /// Counts the reuse just inserted, whose dead letter has this number. Returns the numbers of the earlier
+    /// letters that are no longer quiet.
     pub fn count_reuse(&mut self, letter: u64) -> Vec<u64> {
         let is_alarming = self.is_next_reuse_alarming();
-        let ReuseStreak::Quiet(letters) = &mut self.reuses else { return Vec::new() };
+        let row = if self.is_id_unchanged { &mut self.newest_id_reuses } else { &mut self.earlier_id_reuses };
+        let ReuseStreak::Quiet(letters) = row else { return Vec::new() };
         if !is_alarming {
             letters.push(letter);
             return Vec::new();
         }
         let earlier = std::mem::take(letters);
-        self.reuses = ReuseStreak::Alarming;
+        *row = ReuseStreak::Alarming;
         earlier
     }
 
@@ -217,34 +255,29 @@ impl RecentIds {
     fn decode_with_header(data: &[u8]) -> Option<Self> {
         let (&[has_burst, reuses], rest) = data.strip_prefix(&HEADER_MARK)?.split_first_chunk()?;
         let (archived_batches, rest) = rest.split_first_chunk()?;
-        let (reuses, entries) = if reuses < REUSES_ALARMING {
-            let (letters, entries) = rest.split_at_checked(usize::from(reuses) * size_of::<u64>())?;
-            let letters = letters.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-            (ReuseStreak::Quiet(letters.collect()), entries)
-        } else {
-            (ReuseStreak::Alarming, rest)
-        };
+        let (earlier_id_reuses, rest) = ReuseStreak::decode(reuses >> 4, rest)?;
+        let (newest_id_reuses, entries) = ReuseStreak::decode(reuses & 0x0f, rest)?;
         Some(Self {
             entries: IdEntry::decode_long(entries).collect(),
             busy_until_ms: 0,
             has_burst: has_burst != 0,
             archived_batches: u64::from_be_bytes(*archived_batches),
-            reuses,
+            earlier_id_reuses,
+            newest_id_reuses,
+            is_id_unchanged: false,
         })
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let (reuses, letters) = match &self.reuses {
-            ReuseStreak::Quiet(letters) => (u8::try_from(letters.len()).unwrap_or(u8::MAX), &letters[..]),
-            ReuseStreak::Alarming => (REUSES_ALARMING, &[][..]),
-        };
+        let reuses = (self.earlier_id_reuses.length() << 4) | self.newest_id_reuses.length();
 
         let mut data = Vec::with_capacity(self.entries.len() * IdEntry::LONG_BYTES);
         if self.has_burst || self.archived_batches > 0 || reuses > 0 {
             data.extend(HEADER_MARK);
             data.extend([self.has_burst.into(), reuses]);
             data.extend(self.archived_batches.to_be_bytes());
-            data.extend(letters.iter().flat_map(|letter| letter.to_be_bytes()));
+            self.earlier_id_reuses.encode(&mut data);
+            self.newest_id_reuses.encode(&mut data);
             self.entries.iter().for_each(|entry| entry.encode_long(&mut data));
         } else {
             self.entries.iter().for_each(|entry| entry.encode_short(&mut data));
@@ -266,6 +299,7 @@ const BURST_RECORDS: u64 = 8;
 
 /// With this many reuses in a row, their dead letters are ordinary. Radios repeat a record a few times.
 pub const REUSES_ALARMING: u8 = 10;
+const _: () = assert!(REUSES_ALARMING < 16, "the length of a row is stored in four bits");
 /// How many payloads a list keeps for its average id. That covers a radio that repeats each record thrice.
 const PAYLOADS_PER_ID: usize = 4;
 

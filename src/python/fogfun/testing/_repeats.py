@@ -40,11 +40,10 @@ class SeenMessageIds:
         if is_repeat:
             return f"{had} already"
         if not payloads:
-            scope.reuses = 0
+            scope.earlier_id_reuses = 0
             return None
 
-        scope.reuses += 1
-        if scope.reuses >= _REUSES_ALARMING:
+        if scope.count_reuse() >= _REUSES_ALARMING:
             raise ValueError(
                 f"the node would make a dead letter: the message id `{message_id.id}` is reused with another"
                 " payload: give each record an id of its own"
@@ -54,8 +53,10 @@ class SeenMessageIds:
 
 class _ScopeIds:
     def __init__(self) -> None:
-        self.reuses = 0
-        """The records with a reused id since the last new id."""
+        self.earlier_id_reuses = 0
+        """The reuses since the last new id, except those with the id of the record before them."""
+        self._newest_id_reuses = 0
+        self._is_id_unchanged = False
         # Both map an id to the hashes of its payloads. The newest come last.
         self._recent: dict[str, list[int]] = {}
         self._archive: dict[str, list[int]] = {}
@@ -74,6 +75,10 @@ class _ScopeIds:
         if is_repeat and (is_burst or record.payload_hash in self._recent.get(record.id, [])):
             return
 
+        self._is_id_unchanged = self._newest is not None and self._newest.id == record.id
+        if not self._is_id_unchanged:
+            self._newest_id_reuses = 0
+
         if self._has_burst and sum(map(len, self._recent.values())) >= _BATCH_ENTRIES:
             for id, payloads in self._recent.items():
                 self._archive.setdefault(id, []).extend(payloads)
@@ -84,6 +89,14 @@ class _ScopeIds:
         self._newest = record
         if not self._has_burst:
             self._trim(record.remembered)
+
+    def count_reuse(self) -> int:
+        """Counts the reuse just inserted, and returns the length of its row."""
+        if self._is_id_unchanged:
+            self._newest_id_reuses += 1
+            return self._newest_id_reuses
+        self.earlier_id_reuses += 1
+        return self.earlier_id_reuses
 
     def _count_record(self, now_ms: int) -> bool:
         """Adds a record to a leaky bucket, and returns whether the bucket overflows."""

@@ -83,6 +83,23 @@ class Repeats(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "the message id `9` is reused with another payload"):
             sell(harness, 2, range(9, 10), 1)
 
+    def test_the_repeats_of_a_radio_are_not_in_the_row_of_a_restarted_counter(self) -> None:
+        harness = Harness(load(TILL))
+        sell(harness, 1, range(15), 1)
+        sell(harness, 2, range(14, 15), 1)
+        for number in range(9):
+            sell(harness, 3, range(number, number + 1), 1)
+            sell(harness, 4, range(number, number + 1), 1)
+        with self.assertRaisesRegex(ValueError, "the message id `9` is reused"):
+            sell(harness, 3, range(9, 10), 1)
+
+    def test_a_constant_id_raises_at_its_tenth_reuse(self) -> None:
+        harness = Harness(load(TILL))
+        for cents in range(1, 11):
+            sell(harness, cents, range(1), 1)
+        with self.assertRaisesRegex(ValueError, "the message id `0` is reused"):
+            sell(harness, 11, range(1), 1)
+
     def test_a_key_may_contain_the_characters_of_a_pointer(self) -> None:
         self.assertEqual(calls("odd/a", {"a/b~c": 1}, {"a/b~c": 1}), 1)
 

@@ -54,7 +54,7 @@ fn the_retries_of_a_radio_are_quiet_letters_and_their_own_repeats_are_dropped() 
     assert_eq!(till.bench.events_of("dead-letter"), [""; 0]);
 
     assert!(till.list(DeadLetterFilter::default()).is_empty());
-    assert_eq!(till.list(reason("reused")).len(), 50);
+    assert_eq!(till.list(reason("reused-quiet")).len(), 50);
     let groups = till.bench.ask_all(AdminRequest::DeadLetterGroups);
     assert!(matches!(groups, AdminReply::DeadLetterGroups { groups } if groups.is_empty()));
 }
@@ -96,6 +96,27 @@ fn a_retry_counts_the_sales_of_a_restarted_counter_once_and_in_order_but_no_quie
         assert_eq!(till.retry(reason("reused")), expected);
         assert_eq!(till.sell_for(500, 0..sales, pause_ms), 0);
         assert_eq!(till.letters(), (15, 0));
+    }
+}
+
+#[test]
+fn a_retry_counts_no_repeat_of_a_radio_whose_counter_has_restarted() {
+    for is_heard_twice in [false, true] {
+        let mut till = Till::new();
+        till.sell_by_radio(0..15);
+        for number in 0..12 {
+            till.publish("till/radio", sale(number, 500));
+            till.bench.live();
+            till.bench.restart(1);
+            if is_heard_twice {
+                till.publish("till/radio", sale(number, 504));
+            }
+        }
+        assert_eq!(till.counted(), [""; 0]);
+
+        let expected = Vec::from_iter((0..12).map(|number| format!("radio {}", sale(number, 500))));
+        assert_eq!(till.retry(reason("reused")), expected);
+        assert_eq!(till.letters(), (if is_heard_twice { 27 } else { 15 }, 0));
     }
 }
 
@@ -174,4 +195,23 @@ fn quiet_letters_have_a_bound_that_closes_no_intake_and_logs_nothing() {
     assert_eq!((till.letters(), status.dead_letter_piles[0].dropped), ((20, 0), 10));
     assert_eq!(status.intake_closed, None);
     assert_eq!(till.bench.events_of("dead-letters-dropped"), [""; 0]);
+}
+
+#[test]
+fn status_advises_the_list_of_what_its_retry_sends_and_mentions_other_devices() {
+    let mut till = Till::new();
+    till.sell_by_radio(0..3);
+    for topic in ["till/a", "till/b"] {
+        for cents in [100, 500] {
+            (0..10).for_each(|number| till.publish(topic, sale(number, cents)));
+        }
+    }
+    till.counted();
+
+    let status = serde_json::json!({ "workers": till.bench.statuses() });
+    let problem = fogfun_advice::health::judge(&status.into(), 0).problems.remove(0);
+    assert_eq!(problem.command.as_deref(), Some("fogfun dlq list --reason reused"));
+    assert!(problem.advice.contains("`fogfun dlq retry --reason reused --yes`"), "{problem:?}");
+    assert!(problem.advice.contains("several devices"), "{problem:?}");
+    assert_eq!([till.list(reason("reused")).len(), till.retry(reason("reused")).len()], [20, 20]);
 }
