@@ -123,6 +123,11 @@ impl ConnectorConfig for KafkaConfig {
             .collect()
     }
 
+    fn subscribers(&self) -> Option<Vec<TypeName>> {
+        let targets = self.topics_read().iter().flat_map(|topic| &topic.targets);
+        matches!(self.role, Role::Ingress(_)).then(|| targets.cloned().collect())
+    }
+
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         self.topics().into_iter().find(|name| *name == topic)
     }

@@ -128,6 +128,11 @@ impl ConnectorConfig for SessionConfig {
         self.give_up_after().is_some()
     }
 
+    fn subscribers(&self) -> Option<Vec<TypeName>> {
+        let Role::Ingress { subscriptions } = &self.role else { return None };
+        Some(subscriptions.iter().flat_map(|subscription| &subscription.targets).cloned().collect())
+    }
+
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         crate::routes::matching(self.subscriptions(), topic).next().map(|first| first.pattern.text.as_str())
     }

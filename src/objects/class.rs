@@ -106,9 +106,16 @@ pub enum Role {
     Value(Trace),
     Answer,
     Tick,
-    /// The parameter receives a closed window. Holds the name of the state that stores the windows, and the
-    /// tracer of their result type if they use `reduce`.
-    Window(&'static str, Option<Trace>),
+    /// The parameter receives a closed window. Holds the windows, and the tracer of their result type if they
+    /// use `reduce`.
+    Window(DeclaredWindows, Option<Trace>),
+}
+
+/// The windows that a method handles.
+#[derive(Clone, Copy)]
+pub struct DeclaredWindows {
+    pub(crate) state: &'static str,
+    pub(crate) size_ms: i64,
 }
 
 #[diagnostic::on_unimplemented(
@@ -282,8 +289,12 @@ impl Method {
 
     /// The name of the state that stores the windows, if this method handles closed windows.
     pub(crate) fn windows(&self) -> Option<&'static str> {
+        Some(self.declared_windows()?.state)
+    }
+
+    pub(crate) fn declared_windows(&self) -> Option<DeclaredWindows> {
         match self.parameters.first()?.role {
-            Role::Window(state, _) => Some(state),
+            Role::Window(windows, _) => Some(windows),
             _ => None,
         }
     }
@@ -308,6 +319,7 @@ impl Role {
 
     pub fn window<A: DeserializeOwned + 'static>(windows: &Windows<A>) -> Self {
         let is_reduced = TypeId::of::<A>() != TypeId::of::<Summary>();
-        Self::Window(windows.name(), is_reduced.then_some(ShapeTracer::shape_of::<A>))
+        let declared = DeclaredWindows { state: windows.name(), size_ms: windows.size_ms() };
+        Self::Window(declared, is_reduced.then_some(ShapeTracer::shape_of::<A>))
     }
 }

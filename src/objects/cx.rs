@@ -255,9 +255,9 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
         Reply(None)
     }
 
-    /// Removes this object when the method has returned: its fields, windows, own timers and open questions.
-    /// Its retained topics are cleared, and its entities leave Home Assistant. A later record creates a new
-    /// object.
+    /// Reports this object's open windows when the method has returned, and then removes it: its fields, own
+    /// timers and open questions. Its retained topics are cleared, and its entities leave Home Assistant. A
+    /// later record creates a new object.
     ///
     /// ```no_run,standalone_crate
     /// # extern crate self as fogfun;

@@ -49,10 +49,11 @@ fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredCl
                 declared.topics.insert(topic.to_owned());
             }
         }
-        if let Some(Parameter { role: Role::Window(state, own_type), shape, .. }) = method.parameters.first()
+        if let Some(Parameter { role: Role::Window(windows, own_type), shape, .. }) =
+            method.parameters.first()
         {
-            declared.windows.insert(state.to_string(), own_type.is_some());
-            declared.window_types.extend(own_type.map(|_| (state.to_string(), shape.clone())));
+            declared.windows.insert(windows.state.to_owned(), own_type.is_some());
+            declared.window_types.extend(own_type.map(|_| (windows.state.to_owned(), shape.clone())));
         } else {
             declared.methods.insert(method.stored.to_owned(), describe_method(method));
         }

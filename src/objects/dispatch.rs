@@ -10,7 +10,7 @@
 //! | a question, or a continuation | the asked one, or the one that the question has named |
 //! | an answer, a timeout, or the outcome of a task | none: see `questions` |
 //! | a message of windows | the one with `#[on_window]` |
-//! | a removal that follows closed windows | `forget`: see `timed_removals` |
+//! | a removal that follows closed windows | `forget`: see `removals` |
 //! | any other | the one with `#[on_message]` |
 //!
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
@@ -23,7 +23,7 @@ use fogfun_core::admin::objects::{
 };
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::function::removals::removal_rounds;
+use fogfun_core::function::removals::{Removal, is_last_window};
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
@@ -44,8 +44,8 @@ use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
+use crate::removals::{RemovalTime, follow_windows, forget_message, handle_removal, remove};
 use crate::served_class::ServedClass;
-use crate::timed_removals::{RemovalTime, follow_windows, forget_message, handle_removal};
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
 pub(crate) struct MethodDispatcher {
@@ -110,9 +110,14 @@ fn finish(
         (Err(error @ NoResultReason::Error(_)), _) => Err(error),
         (Err(stop), _) => return Err(stop),
     };
-    let stored =
-        if is_forgotten { served.forget(context) } else { snapshot.store(context, &served.fields, object) };
-    stored.map_err(NoResultReason::Fault).and(outcome)
+
+    // The methods of the last windows need the fields, but must not show a removed object's defaults.
+    if is_last_window(context) || is_forgotten && remove(context, served)? == RemovalTime::Later {
+        snapshot.store_changes(context, &served.fields, object)?;
+    } else if !is_forgotten {
+        snapshot.store(context, &served.fields, object)?;
+    }
+    outcome
 }
 
 fn assign(
@@ -291,7 +296,10 @@ impl MethodDispatcher {
             (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
-            (Err(_), "forget") => Ok(self.served.forget(context)?),
+            (Err(_), "forget") => {
+                remove(context, &self.served)?;
+                Ok(())
+            }
             (Err(_), "_expired") => {
                 Err(NoResultReason::Skipped("the fields of an object in Rust do not expire".to_owned()))
             }
@@ -415,8 +423,8 @@ impl MethodDispatcher {
     }
 
     fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
-        if let Some(rounds) = removal_rounds(message) {
-            if follow_windows(context, &self.served, rounds)? == RemovalTime::Later {
+        if let Some(removal) = Removal::from_message(message) {
+            if !follow_windows(context, &self.served, removal)? {
                 return Ok(());
             }
             let forget = forget_message("")?;

@@ -106,6 +106,7 @@ impl FieldsSnapshot {
         Ok(())
     }
 
+    /// Stores and publishes the changed fields, and the defaults that the invariants require.
     pub(crate) fn store(
         &mut self,
         context: &mut Context<'_>,
@@ -115,14 +116,35 @@ impl FieldsSnapshot {
         if self.access == FieldAccessMode::Inspect {
             return Ok(());
         }
-        let is_mutating = self.access == FieldAccessMode::Change;
         let is_new = self.fields.iter().all(|before| !before.is_stored);
-        let is_created = is_mutating && is_new;
+        let is_created = self.access == FieldAccessMode::Change && is_new;
+        let wants_default =
+            |field: &StoredField| !field.is_none_absent && (is_created || field.egress.is_some());
+        self.store_fields(context, fields, object, wants_default)?;
+        if is_new { announce_controls(context, fields) } else { Ok(()) }
+    }
+
+    /// Stores and publishes only the changed fields, for an object whose removal is under way.
+    pub(crate) fn store_changes(
+        &mut self,
+        context: &mut Context<'_>,
+        fields: &[StoredField],
+        object: &mut dyn State,
+    ) -> Result {
+        self.store_fields(context, fields, object, |_| false)
+    }
+
+    fn store_fields(
+        &mut self,
+        context: &mut Context<'_>,
+        fields: &[StoredField],
+        object: &mut dyn State,
+        wants_default: impl Fn(&StoredField) -> bool,
+    ) -> Result {
         let start = self.json.len();
         for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
-            let needs_default =
-                !before.is_stored && !field.is_none_absent && (is_created || field.egress.is_some());
-            if !is_mutating && !needs_default {
+            let needs_default = !before.is_stored && wants_default(field);
+            if self.access != FieldAccessMode::Change && !needs_default {
                 continue;
             }
             let slot = object.slot(index);
@@ -134,7 +156,7 @@ impl FieldsSnapshot {
                 field.publish(context, json)?;
             }
         }
-        if is_new { announce_controls(context, fields) } else { Ok(()) }
+        Ok(())
     }
 
     /// Keeps [`store`](Self::store) from storing and publishing defaults, unless a field has changed.

@@ -54,9 +54,9 @@ mod questions;
 #[doc(hidden)]
 pub mod refresh;
 mod rejection;
+mod removals;
 mod served_class;
 mod shape;
-mod timed_removals;
 mod warnings;
 mod wiring;
 

@@ -173,8 +173,8 @@ impl ServedClass {
         Ok(false)
     }
 
-    /// Removes the object, after all else that its call has done. docs/internals/protocols/objects.md has
-    /// the steps.
+    /// Removes the object at once, after all else that its call has done.
+    /// docs/internals/protocols/objects.md has the steps.
     pub(crate) fn forget(&self, context: &mut Context<'_>) -> Result {
         for state in self.states() {
             context.store(&state, None)?;

@@ -14,12 +14,12 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xa1c2_4c24_c867_4a3d),
-    (Workload::Counting, 2, 0xdaf8_d135_9a83_8cc5),
-    (Workload::Counting, 3, 0xacad_0c53_0fc5_40ca),
-    (Workload::Trees, 1, 0xdacb_de4b_2cd2_afe1),
-    (Workload::Trees, 2, 0xf392_d6a8_f970_237e),
-    (Workload::Trees, 3, 0x5b66_6927_7f8b_308f),
+    (Workload::Counting, 1, 0x1e81_c406_b627_4112),
+    (Workload::Counting, 2, 0xe761_170d_efa2_5cb7),
+    (Workload::Counting, 3, 0x16c3_1aa2_07c4_1815),
+    (Workload::Trees, 1, 0x7a70_0523_f847_1e85),
+    (Workload::Trees, 2, 0xf66f_d972_7a2c_9cf0),
+    (Workload::Trees, 3, 0x8cbe_ecea_91a9_62ec),
 ];
 
 /// Repeats the runs.

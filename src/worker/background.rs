@@ -3,7 +3,7 @@
 //! Each of these tasks runs a page at a time, so that records are not delayed.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, EventText};
+use fogfun_core::admin::{AlarmKind, EventText, windows};
 use fogfun_core::connector::flink_move::MovePhase;
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, WallClock};
 use fogfun_core::remote::method::pass_token;
@@ -70,9 +70,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         {
             pass_token(&mut delayed.envelope, token);
         }
+        let has_left = self.connectors.phase().has_left();
+        if delayed.envelope.value.typename == windows::MESSAGE_TYPENAME
+            && !has_left
+            && self.connectors.is_cut_off(now, delayed.target.function_type())
+        {
+            windows::mark_away(&mut delayed.envelope.headers);
+        }
+
         self.epochs.mark_dirty(now);
         delayed.delete(timer, &mut self.epochs);
-        let has_left = self.connectors.phase().has_left();
         let tag = if has_left { None } else { delayed.tag() };
         let message =
             if has_left { relayed_timer(timer, &delayed) } else { join(delayed.target, delayed.envelope) };

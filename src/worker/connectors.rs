@@ -50,6 +50,7 @@ mod held_senders;
 mod listings;
 mod order;
 mod orphans;
+mod outages;
 mod outflow;
 mod outrun;
 mod overload;
@@ -75,6 +76,7 @@ use held_senders::{AllowanceLeft, SenderAllowance};
 use listings::IdListings;
 use order::OrderGroup;
 use orphans::OrphanedConnector;
+use outages::SourceOutages;
 use outflow::{EgressCounts, OutflowMonitor};
 use outrun::OutrunEgresses;
 use overload::WaitingTopics;
@@ -103,6 +105,7 @@ pub(super) struct Connectors {
     may_have_backlog: bool,
     growth: BacklogGrowth,
     outrun: OutrunEgresses,
+    outages: SourceOutages,
     /// The slots whose connector has received a value since its last flush.
     unflushed: Vec<ConnectorIndex>,
     bytes: MemoryUse,
@@ -196,6 +199,7 @@ impl Connectors {
             may_have_backlog: true,
             growth: BacklogGrowth::default(),
             outrun: OutrunEgresses::default(),
+            outages: SourceOutages::default(),
             unflushed: Vec::new(),
             bytes: MemoryUse::default(),
             orphans: Ok(Vec::new()),
@@ -212,6 +216,11 @@ impl Connectors {
 
     pub(super) fn bytes(&self) -> MemoryUse {
         self.bytes
+    }
+
+    /// Whether an outage keeps the records of this function from the node.
+    pub(super) fn is_cut_off(&self, now: Instant, function_type: &TypeName) -> bool {
+        self.outages.is_cut_off(now, function_type)
     }
 
     pub(super) fn has_listener(&self) -> bool {

@@ -337,7 +337,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             if self.past.states.contains_key(sender) {
                 self.load(sender);
                 if let Some(timer) = self.past.take_timer(now_ms, call, sender, &message.value) {
-                    return self.fire_counterpart(&timer);
+                    return self.fire_counterpart(&timer, &message);
                 }
             }
         }
@@ -347,14 +347,19 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         }
     }
 
-    fn fire_counterpart(&mut self, timer: &RecordedTimer) {
+    /// `fired` is the message that the recorded timer has become.
+    fn fire_counterpart(&mut self, timer: &RecordedTimer, fired: &Envelope) {
         let is_equal = |key: &_, new: &DelayedMessage| {
             is_counterpart(timer, key, new) && new.envelope.value == timer.sent.value
         };
         let equal = self.sandbox.find_timer(timer.due_ms, &is_equal);
         let counterpart = equal
             .or_else(|| self.sandbox.find_timer(timer.due_ms, &|key, new| is_counterpart(timer, key, new)));
-        if let Some((key, delayed)) = counterpart {
+        if let Some((key, mut delayed)) = counterpart {
+            // A replay has no connections, so only the journal knows of an outage.
+            if windows::is_away(fired.headers.as_deref()) {
+                windows::mark_away(&mut delayed.envelope.headers);
+            }
             self.sandbox.fire(&key, delayed);
         }
     }

@@ -1,14 +1,29 @@
-//! Describes the state and the messages of time windows (aggregations) as text, without their internal
-//! fields.
+//! What the node knows of the state and the messages of time windows (aggregations): how to recognise them,
+//! and how to describe them as text, without their internal fields.
+
+use std::sync::Arc;
 
 use serde_json::Value;
 
 use crate::value::TypedValue;
+use crate::value::message::Headers;
 
 pub const STATE_TYPENAME: &str = "fogfun.types/windows";
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 /// The prefix of the cancellation tokens of the timers that close time windows.
 pub const TOKEN_PREFIX: &str = "windows-";
+/// The header of a window's timer that has fired during an outage of its function's brokers, or just after.
+const AWAY_HEADER: &str = "away";
+
+/// Adds the header to a timer that tells its windows that an outage may be delaying their readings.
+pub fn mark_away(headers: &mut Option<Arc<Headers>>) {
+    Arc::make_mut(headers.get_or_insert_default()).push(AWAY_HEADER, b"true".as_slice());
+}
+
+/// Whether these are the headers of a timer with [`mark_away`].
+pub fn is_away(headers: Option<&Headers>) -> bool {
+    headers.is_some_and(|headers| headers.bytes(AWAY_HEADER).is_some())
+}
 
 /// Whether a message is a closed window. Its last member is then an object, where the timer has a number.
 #[inline]
@@ -43,7 +58,7 @@ fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let name = message["windows"].as_str()?;
     Some(match message.get("closed") {
         Some(closed) => format!("window {name} {}", window(closed, time)?),
-        None if message.get("removal").is_some() => "forget(), after the overdue windows".to_owned(),
+        None if message.get("removal").is_some() => "forget(), after the last windows".to_owned(),
         None => format!("close the due windows of {name}"),
     })
 }

@@ -179,6 +179,9 @@ pub enum ConnectorNotice {
     /// stopped or resumed accepting records. The listener tells an egress that one of its held-back results
     /// now has a subscriber.
     Intake { of: ConnectorIndex, is_closed: bool },
+    /// The ingress `of` has reached or lost its peer. The workers need this for the timers of windows, and do
+    /// not pass it on.
+    Source { of: ConnectorIndex, is_reached: bool },
     /// The [listener](super::ConnectorRole::Listener) has begun to admit clients.
     ExchangeServes,
     /// Flink, to which the functions have moved, stopped answering or answers again.

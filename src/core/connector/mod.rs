@@ -124,6 +124,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
+    /// For an ingress that subscribes to topics, the function types to which it passes their records. Their
+    /// windows wait while it has not [reached](io::SocketRequest::Reached) its [brokers](Self::brokers).
+    fn subscribers(&self) -> Option<Vec<TypeName>> {
+        None
+    }
+
     /// The name under which `status` counts the records. Connectors with the same name share the counts.
     fn flow_name(&self) -> &str {
         self.name().as_str()

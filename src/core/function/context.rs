@@ -93,6 +93,8 @@ pub struct Context<'a> {
     /// lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
     remark: Option<InvocationNote>,
+    /// Whether the message is a closed window that its object's removal follows.
+    pub(super) is_last_window: bool,
 }
 
 /// A function's note on how it handled its message. It appears in the call journal and `fogfun status`, and
@@ -138,6 +140,7 @@ impl<'a> Context<'a> {
             directory,
             kinds: None,
             remark: None,
+            is_last_window: false,
         }
     }
 
@@ -643,6 +646,21 @@ impl Context<'_> {
     pub fn forget_effects(&mut self) {
         self.effects.clear();
         self.effects_bytes = 0;
+    }
+
+    /// Takes back the messages that match, so that they can be sent in another form.
+    pub(super) fn take_messages(&mut self, is_taken: impl Fn(&TypedValue) -> bool) -> Vec<TypedValue> {
+        let messages = self.effects.messages.extract_if(.., |message| is_taken(&message.argument));
+        let taken: Vec<_> = messages.map(|message| message.argument).collect();
+        for value in &taken {
+            self.effects_bytes -= size_of::<Message>() + value.heap_bytes();
+        }
+        taken
+    }
+
+    /// Moves the last `count` messages before all others.
+    pub(super) fn move_messages_first(&mut self, count: usize) {
+        self.effects.messages.rotate_right(count);
     }
 
     /// Adds a state change to the invocation's effects. It replaces a recent change of the same entry.

@@ -12,8 +12,9 @@
 //! clock, fills windows as live readings do.
 //!
 //! Two things advance an id's event-time clock only after a delay. If the id falls silent, that may be an
-//! outage, so the timer first waits for a grace period. If a reading's timestamp jumps ahead, that may be an
-//! outlier, so the clock follows only when the next reading confirms the jump.
+//! outage, so the timer first waits for a grace period, and for as long as the node reports an outage. If a
+//! reading's timestamp jumps ahead, that may be an outlier, so the clock follows only when the next reading
+//! confirms the jump.
 //!
 //! A closed window is sent as a message, so that a failure of its handler undoes neither readings nor other
 //! windows. This file checks readings and makes the effects. `state` decides what closes, and `calendar`
@@ -36,9 +37,10 @@ use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use state::{AHEAD_MS_MAX, GRACE_MS, STEPS_MAX, State, Timer};
+use state::{AHEAD_MS_MAX, GRACE_MS, LinkState, STEPS_MAX, State, Timer, WAITED_MS};
 pub use summary::Summary;
 
+use crate::admin::windows::is_away;
 use crate::function::value::state_name;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::state::key::CONNECTOR_TYPE;
@@ -56,9 +58,11 @@ const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 const TIME_MS_MIN: i64 = 978_307_200_000;
 
 /// The remedies for a late reading.
-const AFTER_SILENCE: &str = "a timer has closed it, so set `with_silence` above the longest pause or outage, and skip repeated readings";
-const AFTER_READING: &str = "if uploads overlap, skip the readings that you have seen; else raise the lateness or \
-    handle `WindowError::Late`";
+const AFTER_SILENCE: &str = "a timer has closed it, so set `with_silence` above the device's longest pause, and \
+    skip repeated readings";
+const AFTER_READING: &str =
+    "if uploads overlap, skip the readings that you have seen; else raise the lateness";
+const KEEP_CALL: &str = "To keep the rest of the call, handle `WindowError::Late`, and retry the dead letter";
 const AFTER_FORWARDING: &str = "another object has forwarded it, and in a backlog one sender can close the \
     windows before the others arrive. Use the recipe \"A total over several devices\" in \
     docs/guide/windows.md";
@@ -125,7 +129,7 @@ pub struct Window<A = Summary> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WindowError {
-    /// One of the reading's windows has closed. No window has changed.
+    /// All of the reading's windows have closed. No window has changed.
     #[error("{0}")]
     Late(String),
     /// The reading's number is not finite, or its time is impossible. No window has changed.
@@ -141,6 +145,9 @@ pub enum WindowError {
 #[derive(Serialize, Deserialize)]
 struct Message<A> {
     windows: String,
+    /// Whether the object's removal follows this closed window.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_last: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     closed: Option<Open<A>>,
     #[serde(rename = "due", skip_serializing_if = "Option::is_none")]
@@ -212,6 +219,11 @@ impl<A> Windows<A> {
     pub fn name(&self) -> &'static str {
         self.name
     }
+
+    #[doc(hidden)]
+    pub fn size_ms(&self) -> i64 {
+        self.calendar.size_ms()
+    }
 }
 
 impl Windows<Summary> {
@@ -221,7 +233,8 @@ impl Windows<Summary> {
         Self { is_weighted: true, ..self }
     }
 
-    /// Adds a reading to each window that contains the time of this call.
+    /// Adds a reading to each window that contains the time at which the call's record arrived at the node.
+    /// Without a record, or if one of those windows has closed, it uses the time of this call.
     ///
     /// # Errors
     /// As [`add_at`](Self::add_at). The reading is late only if the node's clock was set back.
@@ -229,7 +242,8 @@ impl Windows<Summary> {
         self.count_number(context, None, number)
     }
 
-    /// Adds a reading to each window that contains `time`, at which the device measured it.
+    /// Adds a reading to each window that contains `time`, at which the device measured it, and has not
+    /// closed.
     ///
     /// # Errors
     /// If the reading is late, or the number or its window's sum is not finite. If the time is before 2001,
@@ -255,8 +269,8 @@ impl Windows<Summary> {
 }
 
 impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
-    /// Applies `change` to each window that contains the time of this call. A new window starts with
-    /// `A::default()`.
+    /// Applies `change` to each window that contains the reading's arrival, as for [`add`](Windows::add). A
+    /// new window starts with `A::default()`.
     ///
     /// # Errors
     /// As [`reduce_at`](Self::reduce_at). The reading is late only if the node's clock was set back.
@@ -318,11 +332,12 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let now = context.now();
         let zone = now.time_zone();
         let now_ms = now.timestamp().as_millisecond();
-        let time_ms = time.map_or(state.call_time_ms(now_ms), Timestamp::as_millisecond);
+        let time_ms = time.map_or_else(|| self.arrival_time_ms(context, &state), Timestamp::as_millisecond);
         self.check_time(time_ms, now_ms, zone)?;
 
-        let spans = self.calendar.spans_at(time_ms, zone);
-        if let Some(closed) = spans.iter().find(|span| span.end <= state.closed_until_ms()) {
+        let mut spans = self.calendar.spans_at(time_ms, zone);
+        let closed = spans.extract_if(.., |span| span.end <= state.closed_until_ms()).last();
+        if let Some(closed) = closed.filter(|_| spans.is_empty()) {
             let is_after_silence = time.is_some() && state.has_run_on(self.calendar.step_ms());
             let remedy = match (is_after_silence, is_forwarded(context)) {
                 (true, true) => &format!("{AFTER_SILENCE}; {AFTER_FORWARDING}"),
@@ -332,7 +347,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
             };
             return Err(WindowError::Late(format!(
                 "the reading of {} is late, and no retry can count it: `{}` has closed the window \
-                 that ends at {}; {remedy}",
+                 that ends at {}; {remedy}. {KEEP_CALL}",
                 text(time_ms, zone),
                 self.name,
                 text(closed.end, zone)
@@ -343,12 +358,36 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         state.hold(held, time_ms);
 
         let waiting = state.timer();
-        let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
+        // An arrival is no outlier, however long its record has waited.
+        let seen_ms = if time.is_some() { time_ms.min(now_ms) } else { now_ms };
+        let believed_ms = state.believed_time_ms(seen_ms, self.calendar.step_ms(), now_ms);
+        // A window that closed now could arrive behind the removal.
+        let clock_ms = if context.is_last_window { state.clock_ms() } else { time_ms.min(believed_ms) };
         // The timer waits for delayed readings only if they have timestamps. A reading without one is counted
         // at its arrival, so it could not enter an earlier window anyway.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
         Ok(apply(self.name, context, state, closed, waiting)?)
+    }
+
+    /// The time of a reading without a timestamp. Such a reading is never late because its record has waited.
+    fn arrival_time_ms(&self, context: &Context<'_>, state: &State<A>) -> i64 {
+        let now = context.now();
+        let now_ms = now.timestamp().as_millisecond();
+        // A tick's handler measures when it runs.
+        let record = context.headers().filter(|headers| headers.bytes("schedule").is_none());
+        let arrival_ms = record.and_then(|headers| i64::try_from(headers.time_ms()?).ok());
+
+        if let Some(arrival_ms) = arrival_ms
+            && (TIME_MS_MIN..now_ms - WAITED_MS).contains(&arrival_ms)
+            && state.clock_ms() <= now_ms
+        {
+            let spans = self.calendar.spans_at(arrival_ms, now.time_zone());
+            if spans.iter().all(|span| span.end > state.closed_until_ms()) {
+                return arrival_ms.max(state.clock_ms());
+            }
+        }
+        state.call_time_ms(now_ms)
     }
 
     fn check_time(&self, time_ms: i64, now_ms: i64, zone: &TimeZone) -> Result<(), WindowError> {
@@ -376,14 +415,16 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         let message: Message<A> = serde_json::from_slice(message.bytes())?;
         let now = context.now();
         if let Some(Open { start_ms, end_ms, value, weight }) = message.closed {
+            context.is_last_window = message.is_last;
             let start = Timestamp::from_millisecond(start_ms)?.to_zoned_datetime(now.time_zone().clone());
             let end = Timestamp::from_millisecond(end_ms)?.to_zoned_datetime(now.time_zone().clone());
             return Ok(Some(Window { start, end, value, weighted_mean: weight.map(Weight::mean) }));
         }
         let mut state = self.state().get_or_default(context)?;
         if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
-            let closed =
-                state.on_timer(timer, self.lateness_ms, self.silence_ms, now.timestamp().as_millisecond());
+            let link = if is_away(context.headers()) { LinkState::Away } else { LinkState::Reached };
+            let now_ms = now.timestamp().as_millisecond();
+            let closed = state.on_timer(timer, link, self.lateness_ms, self.silence_ms, now_ms);
             apply(self.name, context, state, closed, None)?;
         }
         Ok(None)
@@ -444,21 +485,28 @@ fn apply<A: Serialize + DeserializeOwned>(
         context.send(address.clone(), message(name, Some(window), None))?;
     }
 
-    if let Some(Timer { due_ms, .. }) = new_timer {
-        // The timer's token must identify the function type, because all function types with one id share
-        // their tokens. It contains a hash of the type, whose name may be too long.
-        let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
-        let token = format!("windows-{name}-{function:08x}");
-        let due = Timestamp::from_millisecond(due_ms)?;
-        context.send_at_with_token(due, address.clone(), message::<A>(name, None, Some(due_ms)), &token)?;
-        context.drop_repeated_timer_changes();
+    let Some(Timer { due_ms, .. }) = new_timer else { return Ok(()) };
+    let timer = message::<A>(name, None, Some(due_ms));
+    if due_ms <= context.now().timestamp().as_millisecond() {
+        // A message follows the waiting records as a timer does, but precedes the other overdue timers.
+        return context.send(address.clone(), timer);
     }
+
+    // The timer's token must identify the function type, because all function types with one id share their
+    // tokens. It contains a hash of the type, whose name may be too long.
+    let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
+    let token = format!("windows-{name}-{function:08x}");
+    context.send_at_with_token(Timestamp::from_millisecond(due_ms)?, address.clone(), timer, &token)?;
+    context.drop_repeated_timer_changes();
     Ok(())
 }
 
 fn message<A: Serialize>(name: &str, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
-    let message = Message { windows: name.to_owned(), closed, due_ms };
-    TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
+    encode(&Message { windows: name.to_owned(), is_last: false, closed, due_ms })
+}
+
+fn encode(message: &impl Serialize) -> TypedValue {
+    TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, message))
 }
 
 /// Whether another object has sent the message. An HTTP client has the namespace of the connectors.

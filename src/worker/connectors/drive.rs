@@ -20,6 +20,7 @@ use fogfun_core::value::{Address, TypedValue};
 
 use super::backlog::StoredBacklog;
 use super::listings::ListingContext;
+use super::outages::SourceOutages;
 use super::records::{ConnectorContext, RecordOrigin};
 use super::{ConnectorSlot, Connectors, StoredConnectors};
 use crate::channels::join;
@@ -50,6 +51,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<(), BaseError> {
         self.connectors.check_phase(&self.config)?;
         let module = &AllConfigs::from(self.config.application.connectors());
+        self.connectors.outages = SourceOutages::new(now, module);
 
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
@@ -137,8 +139,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     pub(crate) fn handle_notice(&mut self, now: Instant, notice: ConnectorNotice) {
-        if let ConnectorNotice::Clock(reading) = notice {
-            self.watch_clock(now, reading);
+        match notice {
+            ConnectorNotice::Source { of, is_reached: true } => {
+                return self.connectors.outages.on_reached(now, of);
+            }
+            ConnectorNotice::Source { of, is_reached: false } => {
+                return self.connectors.outages.on_lost(now, of);
+            }
+            ConnectorNotice::Clock(reading) => self.watch_clock(now, reading),
+            _ => {}
         }
         if notice == ConnectorNotice::LossAccepted {
             for (key, value) in self.connectors.accept_loss() {

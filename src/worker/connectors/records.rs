@@ -300,6 +300,12 @@ impl<B: BaseRead, N: InvocationMonitor> SharedSessionApi for ConnectorContext<'_
 
 impl<B: BaseRead, N: InvocationMonitor> PeerApi for ConnectorContext<'_, B, N> {
     fn request(&mut self, request: SocketRequest) {
+        if let SocketRequest::Reached { is_reached } = request
+            && self.worker.connectors.outages.is_source(self.index)
+        {
+            let notice = ConnectorNotice::Source { of: self.index, is_reached };
+            self.worker.outputs.push(WorkerOutput::Broadcast(Broadcast::Notice(notice)));
+        }
         self.worker.outputs.request(ShellRequest::Socket { connector: self.index, request });
     }
 

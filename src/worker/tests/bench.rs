@@ -11,7 +11,7 @@ use fogfun_core::compute::ComputeMode;
 use fogfun_core::compute::helper::HelperFunctions;
 use fogfun_core::compute::message::HelperOutcome;
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::connector::io::{DriverMessage, SocketRequest};
+use fogfun_core::connector::io::{ConnectorNotice, DriverMessage, SocketRequest};
 use fogfun_core::fake::endpoint::wire;
 use fogfun_core::function::{Context, FunctionError, StatefulFunction};
 use fogfun_core::limits::{SizeLimits, WorkerLimits};
@@ -70,6 +70,8 @@ pub(super) struct Bench {
     answers: Vec<AdminReply>,
     pub(super) broadcasts: Vec<Broadcast>,
     pub(super) journal: Vec<u8>,
+    /// The bytes of the keys and values of all epochs.
+    pub(super) committed_bytes: usize,
     /// What went to the shell's HTTP ports.
     over_http: Vec<ShellRequest>,
     committed: Epoch,
@@ -140,6 +142,7 @@ impl Bench {
             answers: Vec::new(),
             broadcasts: Vec::new(),
             journal: Vec::new(),
+            committed_bytes: 0,
             over_http: Vec::new(),
             committed: Epoch(0),
             is_log_full: false,
@@ -157,6 +160,7 @@ impl Bench {
 
     /// Discards everything except the log and the base, and recovers this many workers from them.
     pub(super) fn restart(&mut self, workers: usize) {
+        self.broadcasts.clear();
         self.workers.clear();
         self.channels.clear();
         self.answers.clear();
@@ -449,7 +453,7 @@ impl Bench {
         panic!("it never settles");
     }
 
-    fn invocations(&self) -> u64 {
+    pub(super) fn invocations(&self) -> u64 {
         self.workers.iter().map(|worker| worker.functions.invocations()).sum()
     }
 
@@ -495,6 +499,7 @@ impl Bench {
             let sections = sections.take().unwrap();
             read_sections(&sections, |key, value| {
                 frame.insert(words(key), value.is_some());
+                self.committed_bytes += key.len() + value.map_or(0, <[u8]>::len);
                 self.log.push((key.to_vec(), value.map(<[u8]>::to_vec)));
             })
             .unwrap();
@@ -560,6 +565,7 @@ impl Bench {
     /// Acts as a node until no work is left: runs, commits, and folds on request.
     pub(super) fn live(&mut self) {
         for _ in 0..STEPS_MAX {
+            self.spread_source_notices();
             let mut any = self.live_a_little();
             while !self.jobs.is_empty() {
                 self.end_job(None);
@@ -578,6 +584,16 @@ impl Bench {
             }
         }
         panic!("it lives for ever: {:?}", self.statuses());
+    }
+
+    /// Tells all workers which ingresses have reached or lost their peers.
+    fn spread_source_notices(&mut self) {
+        let is_it = |it: &mut Broadcast| matches!(it, Broadcast::Notice(ConnectorNotice::Source { .. }));
+        for broadcast in self.broadcasts.extract_if(.., is_it).collect::<Vec<_>>() {
+            for worker in 0..self.workers.len() {
+                self.tell(worker, WorkerInput::Broadcast(broadcast));
+            }
+        }
     }
 
     fn live_a_little(&mut self) -> bool {

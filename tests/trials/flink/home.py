@@ -205,6 +205,7 @@ class Guest(Reporter, app=app):
     """Has the timers that FogFun sets for a class: of a field, a window, a question and a removal."""
 
     is_here: bool = Field(False, expires=90, publish="guest/{id}/here")
+    is_leaving: bool = False
     closed = Output("${CLOSED}", method="GET", answer=str, name="closed-desk")
 
     @on("in/{id}/visit")
@@ -216,13 +217,16 @@ class Guest(Reporter, app=app):
 
     @on_window(1, lateness=60)
     def stay(self, window: fogfun.Window) -> None:
-        self.say(f"stayed {window.count}")
+        # Only a node reports the open window of a removed object.
+        if not self.is_leaving:
+            self.say(f"stayed {window.count}")
 
     def served(self, answer: str | Failed) -> None:
         self.say(f"served: {bool(answer)}")
 
     @on("in/{id}/leave")
     def leave(self) -> None:
+        self.is_leaving = True
         self.after(1).forget()
 
 

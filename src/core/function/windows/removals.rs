@@ -1,4 +1,4 @@
-//! What a timed removal needs of the windows that a downtime has delayed: to wait for them, or to close them.
+//! What the removal of an object needs of its windows: to close them first, or to wait for the delayed ones.
 
 use std::time::Duration;
 
@@ -8,81 +8,110 @@ use serde_json::value::RawValue;
 use smol_str::SmolStr;
 
 use super::state::State;
-use super::{MESSAGE_TYPENAME, apply};
+use super::{Message, apply, encode};
+use crate::admin::windows::is_closed_window;
 use crate::function::{Context, FunctionError};
-use crate::value::{TypedValue, json};
+use crate::support::DataFeature;
+use crate::value::TypedValue;
 
 /// How long after a window a removal's timer follows. Chosen: far above the rounding of delays.
 pub const REMOVAL_MARGIN: Duration = Duration::from_millis(REMOVAL_MARGIN_MS.unsigned_abs());
 const REMOVAL_MARGIN_MS: i64 = 1_000;
 
-/// The message that removes its object after the closed windows. It ends as a closed window does, so it
-/// overtakes too. Version 0.1.3 takes it for an outdated timer of `windows`.
+/// A removal that follows its object's closed windows.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Removal {
+    /// How many `Windows` have yet to get their turn.
+    pub rounds: usize,
+    /// Whether a method has removed the object. Otherwise the removal stands for another object's timer,
+    /// whose method `forget` has yet to run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_decided: bool,
+}
+
+/// The message of a [`Removal`]. It ends as a closed window does, so it overtakes too.
 #[derive(Serialize, Deserialize)]
 struct RemovalMessage {
     windows: SmolStr,
     due: i64,
-    removal: Rounds,
+    removal: Removal,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Rounds {
-    rounds: usize,
+impl Removal {
+    /// Reads a message of windows. Returns `None` for a timer or a closed window.
+    pub fn from_message(message: &TypedValue) -> Option<Self> {
+        Some(serde_json::from_slice::<RemovalMessage>(message.bytes()).ok()?.removal)
+    }
 }
 
-/// Returns the message that removes an object with the windows `name` after that many further rounds.
-pub fn removal_message(name: &str, rounds: usize) -> TypedValue {
-    let message = RemovalMessage { windows: name.into(), due: 0, removal: Rounds { rounds } };
-    TypedValue::new(MESSAGE_TYPENAME, json::encode(MESSAGE_TYPENAME, &message))
+/// Whether closed windows overtake the waiting messages, which they do only on a node. Flink and other
+/// callers of a URL report no feature. A node overtakes since the release that has this one.
+pub fn do_windows_overtake(context: &Context<'_>) -> bool {
+    context.has_feature(DataFeature::WaitingTicks)
 }
 
-/// If a message of windows is a [`removal_message`], returns its rounds.
-pub fn removal_rounds(message: &TypedValue) -> Option<usize> {
-    Some(serde_json::from_slice::<RemovalMessage>(message.bytes()).ok()?.removal.rounds)
+/// Whether the call handles a closed window that its object's removal follows.
+pub fn is_last_window(context: &Context<'_>) -> bool {
+    context.is_last_window
 }
 
-/// If a downtime has delayed a window in the state `name`, returns how long a timed removal must wait for it.
+/// Closes all windows of the next `Windows`, and sends the removal behind them. Returns whether it has.
+///
+/// `by_size` names the states of the object's windows. Shorter windows come first, because their handler may
+/// add to longer ones. Each state gets one turn, so a handler that adds to its own windows cannot hold the
+/// removal up. Windows that the call itself has closed come before any turn.
+pub fn close_for_removal(
+    context: &mut Context<'_>,
+    by_size: &[&'static str],
+    removal: Removal,
+) -> Result<bool, FunctionError> {
+    let Some(&shortest) = by_size.first() else { return Ok(false) };
+    let mut turns = by_size.iter().skip(by_size.len().saturating_sub(removal.rounds));
+    let mut closed = context.take_messages(is_closed_window);
+    while closed.is_empty() {
+        let Some(name) = turns.next() else { return Ok(false) };
+        close_all(context, name)?;
+        closed = context.take_messages(is_closed_window);
+    }
+
+    let address = context.self_address();
+    for window in &closed {
+        let window: Message<Box<RawValue>> = serde_json::from_slice(window.bytes())?;
+        context.send(address.clone(), encode(&Message { is_last: true, ..window }))?;
+    }
+    let removal = Removal { rounds: turns.len(), ..removal };
+    context.send(address.clone(), encode(&RemovalMessage { windows: shortest.into(), due: 0, removal }))?;
+
+    // What the call has sent to its own address is meant for the next object, so it follows the removal.
+    context.move_messages_first(closed.len() + 1);
+    Ok(true)
+}
+
+/// If a downtime or an outage has delayed a window in the state `name`, returns how long a timed removal must
+/// wait for it.
 pub fn removal_delay(
     context: &mut Context<'_>,
     name: &'static str,
 ) -> Result<Option<Duration>, FunctionError> {
-    let Some((due_ms, _)) = overdue_state::<IgnoredAny>(context, name)? else { return Ok(None) };
+    let state = readable_state::<IgnoredAny>(context, name)?;
+    let Some(due_ms) = state.and_then(|state| state.overdue_timer_ms()) else { return Ok(None) };
 
     // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
     let delay_ms = due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
     Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
 }
 
-/// Closes the windows that a downtime has delayed, and returns whether it has found any. Of the states
-/// `names`, it takes only the one whose timer is next, because its handler may add to the others.
-pub fn close_overdue(
-    context: &mut Context<'_>,
-    names: impl Iterator<Item = &'static str>,
-) -> Result<bool, FunctionError> {
-    let mut overdue = Vec::new();
-    for name in names {
-        if let Some((due_ms, state)) = overdue_state::<Box<RawValue>>(context, name)? {
-            overdue.push((due_ms, name, state));
-        }
-    }
-    let Some((_, name, mut state)) = overdue.into_iter().min_by_key(|(due_ms, ..)| *due_ms) else {
-        return Ok(false);
-    };
-
-    let closed = state.close_overdue(context.now().timestamp().as_millisecond());
-    apply(name, context, state, closed, None)?;
-    Ok(true)
+fn close_all(context: &mut Context<'_>, name: &'static str) -> Result<(), FunctionError> {
+    let Some(mut state) = readable_state::<Box<RawValue>>(context, name)? else { return Ok(()) };
+    let closed = state.close_all();
+    if closed.is_empty() { Ok(()) } else { apply(name, context, state, closed, None) }
 }
 
-/// Returns when the timer of the state `name` is due, and that state, if a downtime has delayed its window.
-fn overdue_state<A: DeserializeOwned>(
+/// An unreadable state counts as absent, because it must not prevent its own removal.
+fn readable_state<A: DeserializeOwned>(
     context: &mut Context<'_>,
     name: &'static str,
-) -> Result<Option<(i64, State<A>)>, FunctionError> {
-    let stored = context
-        .stored(&SmolStr::new_static(name), |stored| serde_json::from_slice::<State<A>>(&stored.value))?;
-
-    // An unreadable state must not prevent its own removal.
-    let Some(Ok(state)) = stored else { return Ok(None) };
-    Ok(state.overdue_timer_ms().map(|due_ms| (due_ms, state)))
+) -> Result<Option<State<A>>, FunctionError> {
+    let read = context.stored(&SmolStr::new_static(name), |stored| serde_json::from_slice(&stored.value))?;
+    Ok(read.and_then(Result::ok))
 }

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - `closed_until_ms` never goes back. Each window that ends by then was closed or empty, and never opens.
 //! - While a window is open, `timer` stands for the earliest one. Any other timer is outdated.
+//! - While a removal is under way, only the removal closes windows.
 
 use std::ops::Range;
 
@@ -27,6 +28,9 @@ pub(super) const AHEAD_MS_MAX: i64 = DAY_MS;
 
 /// A timer that fires more than this late is assumed to have waited through a downtime.
 const OVERDUE_MS: i64 = 10_000;
+
+/// A record or a timer that is older at its call has waited in the node. A live call comes far sooner.
+pub(super) const WAITED_MS: i64 = 1_000;
 
 /// How long a window's timer waits for delayed readings before it closes the window. It covers a broker's
 /// restart and the 30 s until the node reconnects.
@@ -67,12 +71,24 @@ pub(super) struct Timer {
     #[serde(rename = "due")]
     pub(super) due_ms: i64,
     /// The event time that the id's clock would have reached by the end of a downtime. It is set only while
-    /// the timer stands for a window that would have closed by then.
+    /// the timer stands for a window that would have closed by then, or that waits through an outage.
     #[serde(rename = "overdue_until", default, skip_serializing_if = "Option::is_none")]
     overdue_until_ms: Option<i64>,
 }
 
+/// Whether readings could reach the function when the timer fired.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LinkState {
+    Reached,
+    /// The brokers are unreachable, or are still delivering what they have queued.
+    Away,
+}
+
 impl<A> State<A> {
+    pub(super) fn clock_ms(&self) -> i64 {
+        self.clock_ms
+    }
+
     pub(super) fn closed_until_ms(&self) -> i64 {
         self.closed_until_ms
     }
@@ -87,7 +103,7 @@ impl<A> State<A> {
         self.open.iter().all(|window| window.start_ms <= self.clock_ms - step_ms)
     }
 
-    /// The time to use for a reading without a timestamp.
+    /// The time to use for a live reading without a timestamp.
     pub(super) fn call_time_ms(&self, now_ms: i64) -> i64 {
         if self.clock_ms - now_ms <= SET_BACK_MS_MAX { self.clock_ms.max(now_ms) } else { now_ms }
     }
@@ -149,43 +165,55 @@ impl<A> State<A> {
         if time_ms - expected_ms > step_ms && has_room { expected_ms } else { time_ms }
     }
 
-    /// Handles the timer, and returns the windows that it closes. If the readings have timestamps, an overdue
-    /// timer closes none, and is set again so that readings from the downtime can arrive first.
+    /// Handles the timer, and returns the windows that it closes. If the readings have timestamps, a timer
+    /// after a downtime or in an outage closes none, and is set again so that delayed readings arrive first.
     pub(super) fn on_timer(
         &mut self,
         timer: Timer,
+        link: LinkState,
         lateness_ms: i64,
         silence_ms: i64,
         now_ms: i64,
     ) -> Vec<Open<A>> {
         let delay_ms = now_ms - timer.due_ms;
-        if delay_ms <= OVERDUE_MS {
-            return self.advance(timer.clock_ms, lateness_ms, now_ms);
-        }
-        if self.counts_at_call_time(timer, silence_ms) {
-            return self.advance(now_ms.max(timer.clock_ms), lateness_ms, now_ms);
+        let is_overdue = delay_ms > OVERDUE_MS;
+        let is_untimed = self.is_untimed(timer, silence_ms);
+        if !is_untimed && (is_overdue || link == LinkState::Away) {
+            let wait_ms = if is_overdue { lateness_ms.max(silence_ms).max(GRACE_MS) } else { GRACE_MS };
+            let overdue_until_ms = Some(timer.overdue_until_ms.unwrap_or(timer.clock_ms) + delay_ms.max(0));
+            self.timer = Some(Timer { due_ms: now_ms + wait_ms, overdue_until_ms, ..timer });
+            return Vec::new();
         }
 
-        let due_ms = now_ms + lateness_ms.max(silence_ms).max(GRACE_MS);
-        let overdue_until_ms = Some(timer.overdue_until_ms.unwrap_or(timer.clock_ms) + delay_ms);
-        self.timer = Some(Timer { due_ms, overdue_until_ms, ..timer });
-        Vec::new()
+        let closed = self.advance(timer.clock_ms, lateness_ms, now_ms);
+        if is_untimed && delay_ms > WAITED_MS && !self.open.is_empty() {
+            // Records for the other windows may wait behind this timer, so the clock catches up after them.
+            self.timer = Some(Timer { clock_ms: now_ms, due_ms: now_ms, overdue_until_ms: None });
+        }
+        closed
     }
 
-    /// When the timer is due, if it stands for a window that a downtime has delayed.
+    /// When the timer is due, if it stands for a window that a downtime or an outage has delayed.
     pub(super) fn overdue_timer_ms(&self) -> Option<i64> {
         self.timer.filter(|timer| timer.overdue_until_ms.is_some()).map(|timer| timer.due_ms)
     }
 
-    /// Closes and returns the windows that a downtime has delayed. Afterwards no timer is overdue.
-    pub(super) fn close_overdue(&mut self, now_ms: i64) -> Vec<Open<A>> {
-        let Some(timer) = self.timer.take() else { return Vec::new() };
-        let lateness_ms = self.open.first().map_or(0, |earliest| timer.clock_ms - earliest.end_ms);
-        self.advance(timer.overdue_until_ms.unwrap_or(self.clock_ms), lateness_ms, now_ms)
+    /// Closes and returns all open windows, for a removal.
+    pub(super) fn close_all(&mut self) -> Vec<Open<A>> {
+        self.timer = None;
+        self.close_first(self.open.len())
+    }
+
+    fn close_first(&mut self, count: usize) -> Vec<Open<A>> {
+        let mut closed: Vec<_> = self.open.drain(..count).collect();
+        for window in &mut closed {
+            self.recent.complete(window);
+        }
+        closed
     }
 
     /// Whether the latest reading had no timestamp. A timestamp would have added the silence to the timer.
-    fn counts_at_call_time(&self, timer: Timer, silence_ms: i64) -> bool {
+    fn is_untimed(&self, timer: Timer, silence_ms: i64) -> bool {
         self.lag_ms == 0 && timer.due_ms - timer.clock_ms < silence_ms.min(OVERDUE_MS)
     }
 
@@ -199,10 +227,7 @@ impl<A> State<A> {
         self.clock_ms = self.clock_ms.max(clock_ms);
         self.closed_until_ms = self.closed_until_ms.max(self.clock_ms - lateness_ms);
         let passed = self.open.partition_point(|window| window.end_ms <= self.closed_until_ms);
-        let mut closed: Vec<_> = self.open.drain(..passed).collect();
-        for window in &mut closed {
-            self.recent.complete(window);
-        }
+        let closed = self.close_first(passed);
         self.timer = self.open.first().map(|earliest| {
             let clock_ms = earliest.end_ms + lateness_ms;
             // After a timestamp that jumped ahead was ignored, the id's clock may be years before the window.

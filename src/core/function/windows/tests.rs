@@ -634,7 +634,8 @@ struct Case {
     step: i64,
     lateness: i64,
     room: Room,
-    readings: Vec<(i64, f64)>,
+    /// Each has its time, its number, and the end of the windows that had closed before it.
+    readings: Vec<(i64, f64, i64)>,
 }
 
 impl Case {
@@ -657,22 +658,26 @@ impl Case {
 
     fn add(&mut self, time: i64) -> Result<(), WindowError> {
         let number = f64::from(self.random.i32(-50..=50));
+        let state = if self.readings.is_empty() { "{}".to_owned() } else { self.room.state() };
+        let state: serde_json::Value = serde_json::from_str(&state).unwrap();
+        let closed_until = state["closed_until"].as_i64().unwrap_or(0) / 1000;
         self.room.try_add(number, Some(time))?;
-        self.readings.push((time, number));
+        self.readings.push((time, number, closed_until));
         Ok(())
     }
 
     /// Compares the closed windows with a computation over the sorted readings.
     fn check(mut self) {
         self.room.wait(30 * DAY);
-        self.readings.sort_by_key(|(time, _)| *time);
+        self.readings.sort_by_key(|(time, ..)| *time);
         let boundaries = self.plain_boundaries();
         let mut expected = Vec::new();
         for (start, end) in
             boundaries.iter().zip(&boundaries[usize::try_from(self.size / self.step).unwrap()..])
         {
-            let inside = self.readings.iter().filter(|(time, _)| (start..end).contains(&time));
-            let numbers: Vec<f64> = inside.map(|(_, number)| *number).collect();
+            let inside = self.readings.iter().filter(|(time, ..)| (start..end).contains(&time));
+            let in_time = inside.filter(|(.., closed_until)| closed_until < end);
+            let numbers: Vec<f64> = in_time.map(|(_, number, _)| *number).collect();
             let (Some(first), Some(last)) = (numbers.first(), numbers.last()) else { continue };
             let sum: f64 = numbers.iter().sum();
             let min = numbers.iter().copied().fold(f64::MAX, f64::min);

@@ -12,8 +12,8 @@ from .._classes.declarations import Place, timedelta_as_text
 from .._classes.members import Members
 from .._classes.outputs import FunctionEgress
 from .._serving.batch import BoundClass, bound_functions
-from .built_in import forget
 from .dispatch import Dispatcher
+from .removals import finish_removal
 
 
 class App(StatefulFunctions):
@@ -82,7 +82,7 @@ def add_class(app: App, dispatcher: Dispatcher) -> None:
     storage = make_address_storage_spec(specs)
     handle: Any = dispatcher.handle
     bound = BoundClass(handle, storage, members.is_async)
-    bound.forget = partial(forget, members)
+    bound.forget = partial(finish_removal, members)
     bound_functions(app)[members.typename] = bound
     for output in members.outputs:
         if isinstance(output, FunctionEgress):

@@ -44,7 +44,7 @@ def announce_controls(members: Members, instance: Any) -> None:
 
 
 def forget(members: Members, context: CallContext) -> None:
-    """Removes the object, after all else that its call has done."""
+    """Removes the object at once, after all else that its call has done."""
     context.written.update(dict.fromkeys(context.state_names))
     for output in members.own_outputs(context.address.id):
         context.sent.append((encode_record, LazyEgressMessage(output.id, _CLEAR_TOPIC)))
@@ -125,7 +125,7 @@ class BuiltInCall:
                 self._field(state).announce(self._instance, replaced)
 
     def _remove(self) -> None:
-        self._context.written[FORGET] = None
+        forget(self._members, self._context)
 
     def _field(self, state: str) -> StoredField:
         """An error from here on is about this field."""

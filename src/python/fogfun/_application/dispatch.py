@@ -6,7 +6,7 @@
     a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
-    a removal that follows closed windows         `forget`: see `timed_removals`
+    a removal that follows closed windows         `forget`: see `removals`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -40,14 +40,14 @@ from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE
 from .._windows import Windows
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 from .operator_call import OPERATOR_CALL, run_call
-from .timed_removals import follow_windows, handle_removal
+from .removals import follow_windows, handle_removal
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
 # What it returns for an operator's message, after which no default is stored or published.
 _OF_OPERATOR = object()
-# What it returns for the timer of an expiring field, which must not publish the defaults of other fields.
-_OF_EXPIRY = object()
+# What it returns for an expiring field's timer and for a removal, which must not publish any default.
+_WITHOUT_DEFAULTS = object()
 # Each message would bind these methods anew.
 _new_object = object.__new__
 _set_running = RUNNING.set
@@ -98,7 +98,7 @@ class Dispatcher:
                 return self._answers.handle(context)
             if result is _OF_OPERATOR:
                 return self._handle_operator(instance, context)
-            if result is _OF_EXPIRY:
+            if result is _WITHOUT_DEFAULTS:
                 return None
             if inspect.isawaitable(result):
                 return self._finish_later(instance, result)
@@ -134,7 +134,7 @@ class Dispatcher:
         if not context.written and self._published and self._has_only_read(instance, context):
             return
 
-        stays = FORGET not in context.written
+        stays = FORGET not in context.written and not context.is_last_window
         for field in self._published:
             if stays or field.has_or_had_state(instance):
                 field.publish_change(instance)
@@ -161,7 +161,8 @@ class Dispatcher:
         if not headers and typename == CALL.typename and is_from_function(context):
             return self._pass_call(instance, context.argument[CONTENT])
         if typename == WINDOWS_MESSAGE:
-            return follow_windows(self.members, instance)
+            follow_windows(self.members, instance)
+            return _WITHOUT_DEFAULTS
         caller = context.caller
         if caller and caller.typename != CLIENT and typename in TYPES:
             return _OF_QUESTION
@@ -194,7 +195,7 @@ class Dispatcher:
         args, kwargs = method.decode_call(call)
         if method.name == EXPIRED:
             method.function(instance, *args, **kwargs)
-            return _OF_EXPIRY
+            return _WITHOUT_DEFAULTS
         if not args and not kwargs:
             self._by_bare_call[method.bare_call.value] = method
         return method.function(instance, *args, **kwargs)

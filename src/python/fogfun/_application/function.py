@@ -117,7 +117,7 @@ class Function:
         cancel_timer(self.context, method, key)
 
     def forget(self) -> None:
-        """Removes this object when the call ends: its fields, windows, own timers and open questions.
+        """Reports the open windows, and then removes this object: its fields, timers and open questions.
 
         Its retained topics are cleared, and its entities leave Home Assistant. A new record begins anew.
         """

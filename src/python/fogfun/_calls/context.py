@@ -93,6 +93,7 @@ class CallContext(UserFacingContext):
         "has_closed_window",
         "has_ended",
         "headers",
+        "is_last_window",
         "rejection",
         "sent",
         "states_before",
@@ -126,6 +127,8 @@ class CallContext(UserFacingContext):
         self._extension = extension
         self.has_ended = False
         self.has_closed_window = False
+        # Whether the message is a closed window that its object's removal follows.
+        self.is_last_window = False
         self.unawaited: CodeType | None = None
         self.unread: tuple[LostAnswer, ...] = ()
         # The `Reject` of a continuation whose message this call has sent, or the `Refuse` for its client.
@@ -152,6 +155,11 @@ class CallContext(UserFacingContext):
     @property
     def limits(self) -> Limits | None:
         return self._extension.limits
+
+    @property
+    def node_takes_window_stop(self) -> bool:
+        """Whether closed windows overtake the waiting messages, which they do only on a node."""
+        return self._extension.takes_window_stop
 
     @property
     def node_removes_rejection(self) -> bool:

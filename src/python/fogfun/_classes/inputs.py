@@ -131,7 +131,7 @@ class OpenWindows:
         self._state = state
 
     def add(self, value: Any, time: datetime | str | float | None = None) -> None:
-        """Counts a reading at `time`, by default now. Raises `Late` if a window of that time has closed."""
+        """Counts a reading at `time`, by default its arrival. Raises `Late` if its windows have closed."""
         SERVED[type(self._instance)].windows[self._state].add(self._instance.context, value, time)
 
 

@@ -8,13 +8,15 @@ Each id has a *clock* of its own: the latest time of its readings, but no later 
 closes when that clock reaches its end plus the lateness. While the id is silent, the timer moves the clock on
 at the speed of real time. So a backlog, or a device with a slow clock, fills windows as live readings do.
 
-Two kinds of evidence are weak. Silence may be an outage, so the timer first waits for a grace. A reading that
-leaps ahead may be a stray, so the clock follows only the reading after it.
+Two kinds of evidence are weak. Silence may be an outage, so the timer first waits for a grace, and for as
+long as the node reports an outage. A reading that leaps ahead may be a stray, so the clock follows only the
+reading after it.
 
 Invariants:
 - `closed_until` never goes back. Each window that ends by then has been sent or was empty, and never opens.
 - While a window is open, a timer waits for the earliest one. Any other timer is outdated, and does nothing.
-- A reading counts in all of its windows, or `add` raises an error and changes nothing.
+- A reading counts in all of its windows that have not closed, or `add` raises an error and changes nothing.
+- While a removal is under way, only the removal closes windows.
 
 A closed window travels as a message, so that a failure of `on_close` undoes no reading and no other window.
 The node delivers it before the waiting records, so the call that closes it ends its batch. While `on_close`
@@ -36,8 +38,9 @@ from typing import Any, Callable, Iterable
 from statefun import Context, Message, ValueSpec, simple_type
 
 from .._calls.context import CallContext
+from .._calls.effects import Effect, encode_message
 from .._calls.errors import Reject
-from .._calls.headers import is_from_function
+from .._calls.headers import find_header, is_from_function, schedule_of
 from .._values.plain import state_json, to_plain
 from .._values.states import check_keys
 from .._values.time_text import parse_time
@@ -65,15 +68,16 @@ _GRACE = 120 * SECOND
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
 _SET_BACK_MAX = 60 * SECOND
+# A record or a timer that is older at its call has waited in the node. A live call comes far sooner.
+_WAITED = SECOND
 # How long after a window a removal's timer follows. It is far above the rounding of delays.
 REMOVAL_MARGIN = timedelta(seconds=1)
 
 _AFTER_SILENCE = (
-    "A timer has closed it. Set `silence` above the longest pause or outage, and skip repeated readings"
+    "A timer has closed it. Set `silence` above the device's longest pause, and skip repeated readings"
 )
-_AFTER_READING = (
-    "If uploads overlap, skip the readings that you have seen. Else raise `lateness` or catch `fogfun.Late`"
-)
+_AFTER_READING = "If uploads overlap, skip the readings that you have seen. Else raise `lateness`"
+_KEEP_CALL = "To keep the rest of the call, catch `fogfun.Late` around `add`, and retry the dead letter"
 _AFTER_FORWARDING = (
     "Another object has forwarded it, and in a backlog one sender can close the windows before the others"
     ' arrive. Use the recipe "A total over several devices" in docs/guide/windows.md'
@@ -81,7 +85,7 @@ _AFTER_FORWARDING = (
 
 
 class Late(Reject):
-    """A reading came after its window had closed. Unless the function catches this, it is a dead letter."""
+    """A reading came after its windows had closed. Unless the function catches this, it is a dead letter."""
 
     __module__ = "fogfun"
 
@@ -136,7 +140,7 @@ class _State:
     """The `clock` that the timer stands for, and when it is `due` by the node's time.
 
     `overdue_until` is the clock that the id would have reached by the end of a downtime. It is present only
-    while the timer stands for a window that would have closed by then.
+    while the timer stands for a window that would have closed by then, or that waits through an outage.
     """
     recent: list[list[float]] = field(default_factory=list)
     """The latest readings, if the windows are weighted."""
@@ -189,9 +193,9 @@ class Windows(ValueSpec):
             raise ValueError(f"the windows `{name}`: {mistake}")
 
     def add(self, context: Context, value: Any, time: datetime | str | float | None = None) -> None:
-        """Counts a reading at `time`: a datetime, ISO text or Unix seconds, and by default the call's time.
+        """Counts a reading at `time`: a datetime, ISO text or Unix seconds, and by default its arrival.
 
-        Raises `Late` if a window of that time has closed, and `Reject` if the value or the time is unusable.
+        Raises `Late` if all its windows have closed, and `Reject` if the value or the time is unusable.
         """
         if not isinstance(context, CallContext):
             raise TypeError(
@@ -201,28 +205,49 @@ class Windows(ValueSpec):
         now = _now(context)
         reading = value if self._reduce else _number(value)
         zone = context.time_zone
-        at = _call_time(now, state) if time is None else _device_time(time, zone, now, state)
+        at = self._arrival_time(context, state) if time is None else _device_time(time, zone, now, state)
         if mistake := self._time_mistake(at, now, zone):
             raise Reject(f"the time {_text(at, zone) if time is None else time} {mistake}")
         windows = windows_at(at, self._size, self._step, zone, self._offset)
-        if windows[0][1] <= state.closed_until:
+        unclosed = [(start, end) for start, end in windows if end > state.closed_until]
+        if not unclosed:
             raise Late(
                 f"the reading of {_text(at, zone)} is late, and no retry can count it: "
-                f"`{self.name}` has closed the window that ends at {_text(windows[0][1], zone)}. "
+                f"`{self.name}` has closed the window that ends at {_text(windows[-1][1], zone)}. "
                 + self._remedy_for_late(context, state, time)
             )
-        self._count(state, windows, reading, at)
+
+        self._count(state, unclosed, reading, at)
         if self._is_weighted:
             insert_reading(state.recent, state.open, at, reading)
-        clock = self._believed_time(state, min(at, now), now)
-        # A backlog without times counts in later windows, so waiting for it would gain nothing.
-        self._advance(context, state, clock, grace=0 if time is None else self._silence)
+
+        # An arrival is no stray, however long its record has waited.
+        believed = self._believed_time(state, now if time is None else min(at, now), now)
+        # A window that closed now could arrive behind the removal.
+        clock = state.clock if context.is_last_window else min(at, believed)
+        # A broker's backlog without times counts in later windows, so waiting for it would gain nothing.
+        grace = 0 if time is None else self._silence
+        waiting = state.timer
+        closed = self._advance(state, clock, runs_from=now + grace)
+        self._apply(context, state, closed, waiting)
+
+    def _arrival_time(self, context: CallContext, state: _State) -> int:
+        """Returns the time of a reading that has none. It is never late because its record has waited."""
+        now = _now(context)
+        arrival = int(find_header(context.headers, "time") or 0)
+        # A tick's method measures when it runs.
+        has_waited = _TIME_MIN <= arrival < now - _WAITED and schedule_of(context.headers) is None
+        if has_waited and state.clock <= now:
+            windows = windows_at(arrival, self._size, self._step, context.time_zone, self._offset)
+            if all(end > state.closed_until for _, end in windows):
+                return max(arrival, state.clock)
+        return _call_time(now, state)
 
     def _remedy_for_late(self, context: CallContext, state: _State, time: Any) -> str:
         remedies = [_AFTER_SILENCE] if time is not None and self._has_run_on(state) else []
         if is_from_function(context) and context.caller != context.address:
             remedies.append(_AFTER_FORWARDING)
-        return ". ".join(remedies) or _AFTER_READING
+        return ". ".join([*(remedies or [_AFTER_READING]), _KEEP_CALL])
 
     def _has_run_on(self, state: _State) -> bool:
         """Whether the timer has moved the clock last. A reading would have opened a window at its time."""
@@ -304,36 +329,52 @@ class Windows(ValueSpec):
 
     def _handle(self, context: CallContext, said: dict[str, Any]) -> Any:
         if "closed" in said:
+            context.is_last_window = "is_last" in said
             return self._on_close(context, self._result(said["closed"], context.time_zone))
-        state = self._load(context)
-        if state.timer is None or state.timer["due"] != said["due"]:
-            return None
 
-        now = _now(context)
-        clock = state.timer["clock"]
-        delay = now - said["due"]
-        # A reading with a time of its own would have added the silence to the timer.
-        counts_at_call_time = state.lag == 0 and said["due"] - clock < min(self._silence, _OVERDUE)
-        if delay <= _OVERDUE:
-            self._advance(context, state, clock, grace=0)
-        elif counts_at_call_time:
-            self._advance(context, state, max(now, clock), grace=0)
-        else:
-            state.timer["due"] = now + max(self._lateness, self._silence, _GRACE)
-            state.timer["overdue_until"] = state.timer.get("overdue_until", clock) + delay
-            self._store(context, state)
-            self._send_timer(context, state.timer)
+        state = self._load(context)
+        if state.timer and state.timer["due"] == said["due"]:
+            closed = self._on_timer(context, state, state.timer)
+            self._apply(context, state, closed, waiting=None)
         return None
 
-    def _advance(self, context: CallContext, state: _State, clock: int, *, grace: int) -> None:
-        """Moves the id's clock, closes the windows that it has passed, and sets the timer for the next."""
+    def _on_timer(self, context: CallContext, state: _State, timer: dict[str, int]) -> list[dict[str, Any]]:
+        """Returns the windows that the timer closes. It waits again if timed readings may be delayed."""
+        now = _now(context)
+        delay = now - timer["due"]
+        # A reading with a time of its own would have added the silence to the timer.
+        is_untimed = state.lag == 0 and timer["due"] - timer["clock"] < min(self._silence, _OVERDUE)
+        is_away = find_header(context.headers, "away") is not None
+        if not is_untimed and (delay > _OVERDUE or is_away):
+            wait = max(self._lateness, self._silence, _GRACE) if delay > _OVERDUE else _GRACE
+            overdue_until = timer.get("overdue_until", timer["clock"]) + max(delay, 0)
+            state.timer = {**timer, "due": now + wait, "overdue_until": overdue_until}
+            return []
+
+        closed = self._advance(state, timer["clock"], runs_from=now)
+        if is_untimed and delay > _WAITED and state.open:
+            # Records for the other windows may wait behind this timer, so the clock catches up after them.
+            state.timer = {"clock": now, "due": now}
+        return closed
+
+    def _advance(self, state: _State, clock: int, *, runs_from: int) -> list[dict[str, Any]]:
+        """Moves the id's clock, returns the windows that it has passed, and plans the timer for the next."""
         has_moved = clock > state.clock
         state.clock = max(state.clock, clock)
         state.closed_until = max(state.closed_until, state.clock - self._lateness)
         closed = [window for window in state.open if window["end"] <= state.closed_until]
         del state.open[: len(closed)]
-        waiting = state.timer
-        state.timer = self._next_timer(state, _now(context) + grace, has_moved=has_moved)
+        state.timer = self._next_timer(state, runs_from, has_moved=has_moved)
+        return closed
+
+    def _apply(
+        self,
+        context: CallContext,
+        state: _State,
+        closed: list[dict[str, Any]],
+        waiting: dict[str, int] | None,
+    ) -> None:
+        """Stores the state, and sends the closed windows. Sets the timer, unless `waiting` is still right."""
         # Only this step can still fail, so it comes before the other effects.
         self._store(context, state)
         for window in closed:
@@ -342,6 +383,13 @@ class Windows(ValueSpec):
             context.has_closed_window = True
         if state.timer and state.timer != waiting:
             self._send_timer(context, state.timer)
+
+    def _close_all(self, context: CallContext) -> None:
+        state = self._load(context)
+        if closed := state.open:
+            state.open = []
+            state.timer = None
+            self._apply(context, state, closed, waiting=None)
 
     def _next_timer(self, state: _State, runs_from: int, *, has_moved: bool) -> dict[str, int] | None:
         """Plans the timer for a clock that runs on from the node's time `runs_from`."""
@@ -362,9 +410,16 @@ class Windows(ValueSpec):
         return {"clock": clock, "due": due}
 
     def _send_timer(self, context: CallContext, timer: dict[str, int]) -> None:
+        message = self._message(context, {"due": timer["due"]})
+        delay = timer["due"] - _now(context)
+        if delay <= 0:
+            # A message follows the waiting records as a timer does, but precedes the other overdue timers.
+            context.send(message)
+            return
+
         # All function types share the tokens of an id, and a type's name may be too long for a token.
         token = f"windows-{self.name}-{zlib.crc32(context.address.typename.encode()):08x}"
-        context.set_timer(timer["due"] - _now(context), self._message(context, {"due": timer["due"]}), token)
+        context.set_timer(delay, message, token)
 
     def _message(self, context: CallContext, content: dict[str, Any]) -> Message:
         said = to_value(_MESSAGE, {"windows": self.name, **content})
@@ -412,7 +467,7 @@ def handle_windows_message(
 ) -> Any:
     """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns.
 
-    Only a class has `on_removal`, which gets the messages of `send_removal`.
+    Only a class has `on_removal`, which gets the messages of `close_for_removal`.
     """
     if not is_from_function(context):
         raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
@@ -429,7 +484,7 @@ def handle_windows_message(
 
 
 def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
-    """Returns how long a timed removal must wait for those of these windows that a downtime has delayed."""
+    """Returns how long a timed removal must wait for the windows that a downtime or an outage delays."""
     delay = timedelta()
     for stored in map(context.stored, names):
         if stored and stored[TYPENAME] == _STATE.typename and stored[CONTENT]:
@@ -440,34 +495,42 @@ def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
     return delay
 
 
-def close_overdue(context: CallContext, declared: Iterable[Windows]) -> bool:
-    """Closes the windows that a downtime has delayed, for a removal. Returns whether it has found any.
+def close_for_removal(context: CallContext, declared: Iterable[Windows], removal: dict[str, Any]) -> bool:
+    """Closes all windows of the next `Windows`, and sends `removal` behind them. Returns whether it has.
 
-    It takes only the `Windows` whose timer is next, because their method may still add to the others.
+    Shorter windows come first, because their method may add to longer ones. Each `Windows` gets one turn, so
+    a method that adds to its own windows cannot hold the removal up. `rounds` counts the turns that are left.
+    Windows that the call itself has closed come before any turn.
     """
-    overdue = []
-    for windows in declared:
+    by_size = sorted(declared, key=lambda windows: windows._size)
+    rounds = min(removal["rounds"], len(by_size))
+    while rounds and not context.has_closed_window:
         # An unreadable state must not prevent its own removal.
         with suppress(TypeError, ValueError):
-            state = windows._load(context)
-            if state.timer and "overdue_until" in state.timer:
-                overdue.append((state.timer, windows, state))
-    if not overdue:
+            by_size[-rounds]._close_all(context)
+        rounds -= 1
+    if not by_size or not context.has_closed_window:
         return False
 
-    timer, windows, state = min(overdue, key=lambda it: it[0]["due"])
-    windows._advance(context, state, timer["overdue_until"], grace=0)
+    # The removal ends as a closed window does, so it overtakes too.
+    message = by_size[0]._message(context, {"due": 0, "removal": {**removal, "rounds": rounds}})
+    windows = [window for window in map(_closed_window, context.sent) if window]
+    others = [effect for effect in context.sent if not _closed_window(effect)]
+    # What the call has sent to its own address is meant for the next object, so it follows the removal.
+    context.sent[:] = [*((encode_message, it) for it in [*map(_as_last, windows), message]), *others]
     return True
 
 
-def send_removal(context: CallContext, declared: Iterable[Windows], rounds: int) -> None:
-    """Sends the message that removes this object after that many further rounds.
+def _closed_window(effect: Effect) -> Message | None:
+    sent = None if isinstance(effect, bytes) else effect[1]
+    return sent if isinstance(sent, Message) and sent.value_typename() == WINDOWS_MESSAGE else None
 
-    It ends as a closed window does, so it overtakes too. Version 0.1.3 takes it for an outdated timer.
-    """
-    windows = next(iter(declared))
-    context.send(windows._message(context, {"due": 0, "removal": {"rounds": rounds}}))
-    context.has_closed_window = True
+
+def _as_last(window: Message) -> Message:
+    """Marks a closed window as one that a removal follows. The node relies on the order of the keys."""
+    said = window.as_type(_MESSAGE)
+    marked = {"windows": said["windows"], "is_last": True, "closed": said["closed"]}
+    return LazyMessage(window.target_typename, window.target_id, to_value(_MESSAGE, marked))
 
 
 def _takes_two_arguments(function: Any) -> bool:

@@ -585,7 +585,9 @@ class Harness:
 
 
 def _is_window_of(address: Address, message: Message, sender: Address) -> bool:
-    return sender == address and message.typed_value.typename == WINDOWS_MESSAGE
+    """As on a node, the end of a closed window tells it from a timer that its windows send as a message."""
+    value = message.typed_value
+    return sender == address and value.typename == WINDOWS_MESSAGE and value.value.endswith(b"}}")
 
 
 def _typename(function: Union[str, Type[Function]]) -> str:
@@ -620,8 +622,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # As a node does, it takes carried continuations and short tickets.
-    fields += b"\x40\x01\x48\x01"
+    # As a node does, it lets closed windows overtake, and takes carried continuations and short tickets.
+    fields += b"\x30\x01\x40\x01\x48\x01"
     return wire_field(b"\xc2\x3e", fields)
 
 

@@ -35,12 +35,20 @@ START = 1767225600
 
 class Charger(Function, app=app):
     kwh: float = 0
+    at_hour: str = ""
 
     @on_request
     def run(self, *, steps: str):
         for step in steps.split(", "):
             verb, _, text = step.partition(" ")
+            if verb == "at-hour":
+                self.at_hour = text
+                continue
             minutes = int(text or 0)
+            if verb == "count": self.hours.add(1)
+            if verb == "days": self.days.add(1, START + 60 * minutes)
+            if verb == "again": Charger.of(self.id).run(steps=f"hours {minutes}")
+            if verb == "remind": self.after(60 * minutes).run(steps="bill")
             if verb == "untimed": self.slides.add(1)
             if verb == "hours": self.hours.add(1 + minutes % 7, START + 60 * minutes)
             if verb == "slides": self.slides.add(1, START + 60 * minutes)
@@ -58,6 +66,10 @@ class Charger(Function, app=app):
     def priced(self, price: int | Failed):
         Desk.of(self.id).note(f"cost {self.kwh * price:g}")
 
+    @on_window(86400)
+    def days(self, day: Window):
+        Desk.of(self.id).note(f"day {day.count}")
+
     @on_window(3600)
     def hours(self, hour: Window):
         if hour.sum > 6:
@@ -65,6 +77,9 @@ class Charger(Function, app=app):
         self.kwh += hour.sum
         Desk.of(self.id).note(f"hour {self.kwh:g}")
         self.after(36000, key=str(self.kwh)).run(steps="bill")
+        if step := self.at_hour:
+            self.at_hour = ""
+            self.run(steps=step)
 
     @on_window(7200, step=3600)
     def slides(self, slide: Window):
@@ -135,7 +150,7 @@ def results(harness):
     return harness.state("home/desk", "x", "results")
 
 
-class BacklogTest(unittest.TestCase):
+class ChargerNode(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -145,12 +160,15 @@ class BacklogTest(unittest.TestCase):
             self.port = probe.getsockname()[1]
         (self.folder / "app.py").write_text(CHARGER.replace("8090", str(self.port)) + STILL_CLOCK)
         (self.folder / "module.yaml").write_text("kind: fogfun.python.v1/app\nspec: {file: app.py}\n")
+        self.start()
 
+    def start(self):
         path = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
         environment = {**os.environ, "PATH": path, "PYTHONPATH": str(SOURCES)}
         words = [find_command(), "run", "--page", "off", "--data", "data"]
         with (self.folder / "log").open("w") as log:
             node = subprocess.Popen(words, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        self.node = node
         self.addCleanup(node.wait)
         self.addCleanup(node.terminate)
 
@@ -193,6 +211,8 @@ class BacklogTest(unittest.TestCase):
             "dead letters": [(letter["reason"].replace(id, ""), letter["value"]) for letter in letters],
         }
 
+
+class BacklogTest(ChargerNode):
     def test_a_backlog_has_the_outcome_of_single_records_on_a_node_and_in_the_harness(self):
         for seed in range(quick_or_thorough(4, 40)):
             records = draw_records(seed)
@@ -337,7 +357,7 @@ class DowntimeTest(unittest.TestCase):
         for verb in ("expire", "expire-by-desk"):
             harness = self.after_downtime(f"hours 0, slides 0, {verb} 180", closes, reads)
             harness.advance(180)
-            self.assertEqual(results(harness), ["hour 5", "slide 5", "slide 5"])
+            self.assertEqual(results(harness), ["hour 5", *["slide 5"] * 4])
 
     def test_a_short_call_lists_each_change_of_a_timer(self):
         effects = run(Harness(load(CHARGER), start=START), "expire 1, stay, expire 2, stay")

@@ -610,12 +610,12 @@ def plain_boundaries(first, last, step, zone):
 
 
 def plain_windows(readings, size, step, zone):
-    """Computes the windows of readings, each a time and a value, without any state."""
+    """Computes the windows of readings, each a time, a value and the end of what had closed before it."""
     readings = sorted(readings, key=lambda reading: reading[0])
     boundaries = plain_boundaries(readings[0][0] - 3 * size, readings[-1][0] + 3 * size, step, zone)
     windows = []
     for start, end in zip(boundaries, boundaries[size // step :]):
-        if values := [value for time, value in readings if start <= time < end]:
+        if values := [value for time, value, closed in readings if start <= time < end and closed < end]:
             numbers = (len(values), sum(values), min(values), max(values), sum(values) / len(values))
             windows.append((start, end, *numbers, values[0], values[-1]))
     return windows
@@ -656,7 +656,7 @@ class Properties(unittest.TestCase):
                     else:
                         room.wait(self.pause())
                     time = int(room.now) + error - self.random.randint(0, self.lateness)
-                    backlog.append((time, self.random.randint(-50, 50)))
+                    backlog.append((time, self.random.randint(-50, 50), 0))
                     while backlog and not is_down:
                         readings.append(backlog.pop(0))
                         room.add(readings[-1][1], readings[-1][0])
@@ -673,9 +673,10 @@ class Properties(unittest.TestCase):
                     error = self.random.choice([0, self.step, 5 * self.step, 2 * DAY])
                     time = int(room.now) + self.random.randint(-error, error)
                     value = self.random.randint(-50, 50)
+                    closed = room.state["closed_until"] / 1000 if room.state else 0
                     try:
                         room.add(value, time)
-                        readings.append((time, value))
+                        readings.append((time, value, closed))
                     except fogfun.Reject as refusal:
                         refusals.add(type(refusal))
                         self.assertFalse(room.now - self.lateness <= time <= room.now + DAY)

@@ -1,6 +1,9 @@
 //! An object with windows has the same results after a wait as on time.
 //! `src/python/tests/windows/test_backlog.py` has the same tests for a class.
 
+mod cases;
+mod outages;
+
 use embassy_time::Instant;
 use fogfun_core::function::testing::FIRST_UNIX_MS;
 use fogfun_core::state::key::Key;
@@ -23,6 +26,7 @@ struct Charger {
 #[function("test/charger")]
 impl Charger {
     const OUT: Output<String> = Output::new("out/{id}");
+    const DAYS: Windows = Windows::tumbling("days", Duration::from_secs(86_400));
     const HOURS: Windows = Windows::tumbling("hours", Duration::from_secs(3600));
     const SLIDES: Windows = Windows::sliding("slides", Duration::from_secs(7200), Duration::from_secs(3600));
 
@@ -42,6 +46,10 @@ impl Charger {
             let removal = Call::<()>::to("test/charger", "x", "forget");
             match verb {
                 "untimed" => Self::SLIDES.add(cx, 1.0)?,
+                "count" => Self::HOURS.add(cx, 1.0)?,
+                "days" => Self::DAYS.add_at(cx, time, 1.0)?,
+                "again" => cx.send(cx.me().record(format!("hours {number}"))),
+                "remind" => cx.after(MINUTE * number.unsigned_abs(), cx.me().record("bill".to_owned())),
                 "hours" => Self::HOURS.add_at(cx, time, (1 + number.rem_euclid(7)).into())?,
                 "slides" => Self::SLIDES.add_at(cx, time, 1.0)?,
                 "bill" => cx.publish(Self::OUT, format!("bill {}", self.kwh)),
@@ -65,6 +73,11 @@ impl Charger {
             }
         }
         Ok(())
+    }
+
+    #[on_window(Self::DAYS)]
+    fn day(&self, cx: &mut Cx<Self>, day: Window) {
+        cx.publish(Self::OUT, format!("day {}", day.value.count));
     }
 
     #[on_window(Self::HOURS)]
@@ -128,15 +141,20 @@ impl ChargerNode {
             self.0.bench.send(&address("test/charger", "x"), record.as_ref());
         }
         self.0.live();
-        self.0.heard.drain(..).map(|result| String::from_utf8_lossy(&result.payload).into_owned()).collect()
+        let results = self.0.heard.drain(..).filter(|record| record.topic.starts_with(b"out/"));
+        results.map(|result| String::from_utf8_lossy(&result.payload).into_owned()).collect()
     }
 
     fn wait(&mut self, minutes: u32) -> Vec<String> {
+        self.pass_minutes(minutes);
+        self.handle(&[""; 0])
+    }
+
+    fn pass_minutes(&mut self, minutes: u32) {
         for _ in 0..12 * minutes {
             self.0.bench.pass_time(Duration::from_secs(5));
             self.0.live();
         }
-        self.handle(&[""; 0])
     }
 
     /// The timers, the dead letters, and the states of all objects but the desk.
@@ -232,7 +250,7 @@ fn a_removal_by_another_object_closes_the_overdue_windows() {
 #[test]
 fn a_timed_removal_follows_a_window_that_the_method_of_another_window_closes() {
     let mut node = ChargerNode::after_downtime("hours 0, slides 0, at-hour slides 300, expire-by-desk 180");
-    assert_eq!(node.wait(3), ["hour 1", "slide 1", "slide 1"]);
+    assert_eq!(node.wait(3), ["hour 1", "slide 1", "slide 1", "slide 1", "slide 1"]);
     assert_eq!(node.stored(), [""; 0]);
 }
 

@@ -1,0 +1,90 @@
+//! Windows that wait through an outage: on every worker, in a replay, and at a bounded cost.
+
+use std::sync::Arc;
+
+use super::{ChargerNode, MINUTE};
+use crate::tests::bench::{address, id_of};
+use crate::tests::journal::replay_application;
+
+/// The cost grows in proportion to their number, so a few meters are enough.
+const METERS: u64 = 20;
+
+#[test]
+fn the_windows_of_all_workers_wait() {
+    let mut node = ChargerNode::new();
+    node.0.restart(3);
+    node.0.live();
+    let topics = [0, 1, 2].map(|worker| format!("in/{}", id_of(worker, 3)));
+    for topic in &topics {
+        node.0.publish(topic, "hours 0".to_owned());
+    }
+    node.0.live();
+
+    node.0.cut();
+    for topic in &topics {
+        node.0.publish(topic, "hours 7".to_owned());
+    }
+    node.pass_minutes(70);
+    node.0.reconnect();
+    assert_eq!(node.wait(60), ["hour 2"; 3]);
+}
+
+#[test]
+fn a_replay_waits_where_the_recorded_windows_have_waited() {
+    let mut node = ChargerNode::new();
+    node.handle(&["hours 0"]);
+    node.0.cut();
+    node.pass_minutes(70);
+    node.handle(&["hours 7"]);
+    node.0.reconnect();
+    assert_eq!(node.wait(60), ["hour 2"]);
+
+    let bench = &mut node.0.bench;
+    let (application, limits) = (Arc::clone(&bench.application), bench.limits.clone());
+    let report = replay_application(0, bench, application, limits).unwrap();
+    assert!(report.calls > 5);
+    assert_eq!((report.results.count, report.states.count), (0, 0));
+}
+
+/// Returns the calls and the logged bytes of an hour in which each meter either sends a reading a minute, or
+/// has a window that waits.
+fn cost_of_an_hour(is_cut: bool) -> (u64, usize) {
+    let mut node = ChargerNode::new();
+    let send_readings = |node: &mut ChargerNode, minute: u32| {
+        for meter in 0..METERS {
+            node.0
+                .bench
+                .send(&address("test/charger", &meter.to_string()), format!("days {minute}").as_str());
+        }
+    };
+    node.0.live();
+    node.0.bench.pass_time(1439 * MINUTE);
+    node.0.wait(MINUTE / 2);
+    send_readings(&mut node, 1439);
+    node.0.live();
+    if is_cut {
+        node.0.cut();
+        node.pass_minutes(2);
+    }
+
+    let totals = |node: &ChargerNode| (node.0.bench.invocations(), node.0.bench.committed_bytes);
+    let (calls_before, bytes_before) = totals(&node);
+    for minute in 1440..1500 {
+        node.pass_minutes(1);
+        if !is_cut {
+            send_readings(&mut node, minute);
+            node.0.live();
+        }
+    }
+    let (calls, bytes) = totals(&node);
+    (calls - calls_before, bytes - bytes_before)
+}
+
+#[test]
+fn waiting_costs_less_than_a_reading_a_minute() {
+    let (waiting_calls, waiting_bytes) = cost_of_an_hour(true);
+    let (reading_calls, reading_bytes) = cost_of_an_hour(false);
+    assert_eq!(waiting_calls, 30 * METERS);
+    assert!(waiting_calls < reading_calls);
+    assert!(waiting_bytes < reading_bytes, "{waiting_bytes} and {reading_bytes} bytes");
+}
