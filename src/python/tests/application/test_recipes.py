@@ -119,7 +119,8 @@ class Recipes(unittest.TestCase):
             daily = harness_of("Energy per day")
             lasting = harness_of("A new device with the old history")
             lasting.call("home/plug", "x", "assign", "fridge")
-            hourly = harness_of("Power and meters")
+            # With this power, the limit for two hours is just below `STEP_MAX`.
+            hourly = Harness(load(block("Power and meters", "python"), ("KW_MAX = 25", "KW_MAX = 9.9")))
             hours = []
             for kwh in readings:
                 daily.publish("zigbee2mqtt/x/plug", {"energy": kwh})
