@@ -680,7 +680,7 @@ fn mark_reused(undecoded: &mut Envelope) {
 fn why_ignored(kind: Counter) -> Option<&'static str> {
     match kind {
         Counter::RecordsEmpty => Some("the payload is empty, but the format requires a number or JSON"),
-        Counter::RecordsRetainedIgnored => Some("the topic is configured to ignore retained records"),
+        Counter::RecordsRetainedIgnored => Some("the entry ignores retained records, or has had this one"),
         _ => None,
     }
 }

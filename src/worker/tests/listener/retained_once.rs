@@ -84,7 +84,7 @@ impl Home {
 
     fn close_front_door(&mut self) -> Vec<String> {
         match &mut self.place {
-            Place::Listener(rig) => _ = rig.publish("door/front", "closed", RETAIN),
+            Place::Listener(rig) => rig.publish("door/front", "closed", RETAIN),
             Place::Broker { linked, .. } => linked.retain("door/front", "closed"),
         }
         self.heard()
