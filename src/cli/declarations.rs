@@ -8,7 +8,8 @@ use std::error::Error;
 use std::path::Path;
 
 use fogfun_core::admin::Migration;
-use fogfun_disk::files::become_owner;
+use fogfun_core::admin::objects::Declarations;
+use fogfun_disk::files::{become_owner, lock_for_replacing};
 use fogfun_objects::edits::UNCONFIRMED_KEY;
 use serde_json::{Map, Value};
 
@@ -27,6 +28,9 @@ pub(super) fn follow(data: &Path, migration: &Migration) {
 }
 
 fn rewrite(data: &Path, migration: &Migration) -> Result<(), Box<dyn Error>> {
+    // A node edits the file too, when the migration releases a class.
+    let _lock = lock_for_replacing(&data.join(Declarations::FILE_NAME));
+
     // Only applications of Python classes or Rust objects have stored declarations.
     let Ok(text) = kept_declarations(data) else { return Ok(()) };
     let mut declarations: Value = serde_json::from_str(&text)?;

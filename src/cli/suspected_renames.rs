@@ -27,3 +27,12 @@ pub(super) fn refuse_for_install(review: &Review, data: &Path) -> Result<(), Fai
     let refusals: Vec<String> = harmful.map(SuspectedRename::refusal).collect();
     if refusals.is_empty() { Ok(()) } else { Err(refusals.join("\n").into()) }
 }
+
+/// Returns the refusals in the log of a first start, if there are any.
+pub(super) fn refusals_in(log: &str) -> Option<String> {
+    let lines: Vec<&str> = log.lines().collect();
+    let refusals = lines.windows(3).filter(|lines| lines[0].ends_with(SuspectedRename::HARM));
+    let mut refusals: Vec<String> = refusals.map(|lines| lines.join("\n")).collect();
+    refusals.dedup();
+    (!refusals.is_empty()).then(|| refusals.join("\n"))
+}

@@ -301,6 +301,18 @@ pub fn replace_file_with(
     replaced
 }
 
+/// Waits until no other process or thread edits the file, which `replace_file` may replace meanwhile. The
+/// lock lasts until the result is dropped.
+pub fn lock_for_replacing(path: &Path) -> io::Result<fs::File> {
+    loop {
+        let file = fs::File::open(path)?;
+        file.lock()?;
+        if file.metadata()?.ino() == fs::metadata(path)?.ino() {
+            return Ok(file);
+        }
+    }
+}
+
 /// Hashes a file's content in chunks, so that a large file takes little memory.
 pub fn hash(path: &Path, mut seed: u64) -> io::Result<u64> {
     let file = File::open(path)?;

@@ -12,7 +12,7 @@ mod wording;
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::SuspectedRename;
-pub use kept::{UNCONFIRMED_KEY, confirmed, joined};
+pub use kept::{UNCONFIRMED_KEY, confirmed, joined, withdrawn_types};
 use types::TypeComparison;
 
 use crate::declarations::{
@@ -48,7 +48,8 @@ pub fn compare(before: &str, now: &str, renames: &[Rename]) -> Result<Comparison
     }
 
     let suspects = edit.suspects();
-    Ok(Comparison { warnings, to_keep: edit.to_keep(now, &suspects)?, suspects })
+    let to_keep = edit.with_withdrawn_types(before, edit.to_keep(now, &suspects)?)?;
+    Ok(Comparison { warnings, suspects, to_keep })
 }
 
 struct DeclarationChange<'a> {
@@ -182,7 +183,7 @@ impl ClassComparison<'_> {
         let title = format!("{}.{}", class.name, present.name);
         let remedy = "Keep the old field, add one with a new name, and move each value over";
         let mut problems = self.comparison(remedy).problems(&field.shape, &present.shape, &title);
-        problems.extend(check_options(&title, field, present));
+        problems.extend(check_options(&title, field, present, self.edit.now));
         problems.iter().map(|problem| at(&present.place, problem)).collect()
     }
 
@@ -198,7 +199,7 @@ impl ClassComparison<'_> {
         }
         let place = only_new(&self.before.fields, &class.fields).map_or(&class.place, |heir| &heir.place);
         let harm = "its stored values would not be read";
-        gone(place, &format!("the field {title}"), harm, &class.language.keep_field(state))
+        gone(place, &format!("the field {title}"), harm, &self.remedy_for_field(state, field))
     }
 
     fn check_windows(&self, state: &str, was_reduced: bool) -> Vec<String> {
@@ -299,7 +300,12 @@ impl ClassComparison<'_> {
     }
 }
 
-fn check_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<String> {
+fn check_options(
+    title: &str,
+    before: &DeclaredField,
+    now: &DeclaredField,
+    code: &Declarations,
+) -> Vec<String> {
     let mut problems = Vec::new();
     if before.expires != now.expires {
         let old = if before.expires > 0.0 {
@@ -311,7 +317,11 @@ fn check_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Ve
             "the stored values of {title} {old}. The new `expires` applies once a method assigns them"
         ));
     }
-    if let (Some(topic), None) = (&before.topic, &now.topic) {
+
+    let mut fields = code.classes.values().flat_map(|class| class.fields.values());
+    if let (Some(topic), None) = (&before.topic, &now.topic)
+        && fields.all(|field| field.topic != before.topic)
+    {
         problems.push(format!(
             "{title} is no longer published, but the broker keeps its values on `{topic}`. Clear each of \
              these topics with an empty retained message"

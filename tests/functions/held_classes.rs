@@ -83,7 +83,26 @@ fn wait_held(stage: &Stage) -> String {
 
 fn run(stage: &Stage, command: &[&str]) {
     let output = stage.node.command(command);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && !errors.contains("cannot be updated"), "{errors}");
+}
+
+#[test]
+fn messages_that_a_held_class_leaves_behind_are_moved_back() {
+    let Some(mut stage) = counted() else { return };
+    let renamed = meter().replace("Meter", "Plug");
+    restart_with(&mut stage, &renamed);
+    stage.send("plug/north/add", "1");
+    wait_held(&stage);
+
+    restart_with(&mut stage, &renamed.replacen("app=app", "app=app, name='meter'", 1));
+    let status = || String::from_utf8(stage.node.command(&["status"]).stdout).unwrap();
+    wait_until("status names the remedy", WAIT_MAX, || {
+        status().contains("state rename home/plug home/meter")
+    });
+    assert!(!status().contains("messages drop"), "{}", status());
+    run(&stage, &["state", "rename", "home/plug", "home/meter"]);
+    assert_eq!(stage.ask("meter/north/add", "1"), "502");
 }
 
 #[test]

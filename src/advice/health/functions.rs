@@ -106,6 +106,10 @@ pub(super) fn check_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<P
         {
             let name = &function.function_type;
             let problem = problems.entry(name).or_insert_with(|| {
+                if let Some(problem) = describe_withdrawn(status, AlarmKind::EndpointFailing, name) {
+                    return problem;
+                }
+
                 let text =
                     followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
                 let is_class = endpoint.program.as_deref().is_some_and(serves_classes);
@@ -140,6 +144,10 @@ pub(super) fn check_unbound(status: &Status) -> Vec<Problem> {
         *waiting.entry(function_type).or_default() += count;
     }
     let problem = |(function_type, count): (&str, u64)| {
+        if let Some(problem) = describe_withdrawn(status, AlarmKind::MessagesUnbound, function_type) {
+            return problem;
+        }
+
         let messages = if count == 1 { "message waits" } else { "messages wait" };
         let text = format!("{count} {messages} for {function_type}, and the module has no such function");
         let advice =
@@ -147,6 +155,14 @@ pub(super) fn check_unbound(status: &Status) -> Vec<Problem> {
         Problem::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
     };
     waiting.into_iter().map(problem).collect()
+}
+
+/// Returns the problem of messages that arrived while a renamed class waited, if it has its old type again.
+fn describe_withdrawn(status: &Status, kind: AlarmKind, function_type: &str) -> Option<Problem> {
+    let heir = status.node.withdrawn_types.get(function_type)?;
+    let text = format!("Messages wait for {function_type}, whose class is stored as {heir} again");
+    let command = format!("fogfun state rename {} {}", shell_quoted(function_type), shell_quoted(heir));
+    Some(Problem::new(kind, text, "Move them to that class, which then handles them.").with_command(&command))
 }
 
 /// Returns one problem per function that has ids which are blocked by a state or message above a size limit.

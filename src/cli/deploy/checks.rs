@@ -491,6 +491,7 @@ mod tests {
             function_type: "home/meter".to_owned(),
             name: Some("total".to_owned()),
             new_names: vec!["energy".to_owned()],
+            moved_to: None,
             finding: "app.py:4: it seems renamed".to_owned(),
             remedy: "keep its name".to_owned(),
             is_spelled_out: false,

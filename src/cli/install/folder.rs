@@ -31,7 +31,7 @@ use fogfun_host::programs::interpreter::virtual_environment;
 use super::{BinaryOrigin, InstallRoot, PACKAGE_BINARY, UNIT, USER, copy, copy_program, ids, replace, write};
 use crate::cli::data::{OF_SERVICE, is_step_of_deploy};
 use crate::cli::print;
-use crate::cli::suspected_renames::INSTALL_VARIABLE;
+use crate::cli::suspected_renames::{INSTALL_VARIABLE, refusals_in};
 
 pub(super) const VERSIONS_PATH: &str = "opt/fogfun";
 /// systemd applies drop-ins in the order of their names: first this one, then [`FIRST_START_PATH`], and
@@ -72,6 +72,16 @@ pub(super) fn install(root: &InstallRoot, folder: &Path, variables: Option<&Path
         let _removed_next_time = fs::remove_dir_all(versions.join(number.to_string()));
     }
     outcome
+}
+
+/// Explains a failure of `switch.sh`, which has printed `output`.
+fn describe_failed_start(output: &str) -> String {
+    match refusals_in(output) {
+        Some(refusals) if !output.contains("The previous version does not start either.") => {
+            format!("\nThe new version was refused. The service is as it was before.\n\n{refusals}")
+        }
+        _ => format!("\n{output}\n{}", advice_after_failed_start()),
+    }
 }
 
 fn advice_after_failed_start() -> String {
@@ -211,9 +221,7 @@ impl VersionInstaller<'_> {
         print("run        systemctl restart fogfun");
         match self.restart() {
             Ok(None) => Ok(()),
-            Ok(Some(why)) => {
-                Err(format!("\n{}\n{}", String::from_utf8_lossy(&why), advice_after_failed_start()))
-            }
+            Ok(Some(why)) => Err(describe_failed_start(&String::from_utf8_lossy(&why))),
             Err(error) => Err(self.failed(&error)),
         }
     }
@@ -248,6 +256,14 @@ impl VersionInstaller<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refused_version_ends_with_its_refusal() {
+        let refusal = fogfun_core::admin::SuspectedRename::default().refusal();
+        let text = describe_failed_start(&format!("stopping\n{refusal}\nFailed to start fogfun.\n"));
+        assert!(text.ends_with(&refusal) && !text.contains("stopping"), "{text}");
+        assert!(describe_failed_start("no module x").contains("no module x\nThe new version did not start"));
+    }
 
     /// Stands in for systemd. It notes the drop-ins of each restart, and fails those that say `broken`.
     const SYSTEMD: &str = r#"

@@ -251,6 +251,9 @@ pub struct HostStatus {
     /// The edits of the code for which classes wait.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected_renames: Vec<SuspectedRename>,
+    /// Each function type that was gone before it ever ran, with the type that should get its messages.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub withdrawn_types: BTreeMap<String, String>,
     /// Whether the node is still searching for stored states that no function uses.
     pub is_surveying_states: bool,
     pub http: HttpStatus,

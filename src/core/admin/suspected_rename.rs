@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Rename;
+use super::{Action, Migration, Rename};
 use crate::value::TypeName;
 
 /// A class, or a field, table or windows of one, that seems renamed. The new code would start again from
@@ -15,6 +15,9 @@ pub struct SuspectedRename {
     pub name: Option<String>,
     /// The new states, or the new function types, of which any may be the replacement.
     pub new_names: Vec<String>,
+    /// The function type of the new states, if a field has moved to another class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
     /// What seems renamed, with the line of the new code, in a sentence without a full stop.
     pub finding: String,
     /// What to write in the code to keep the stored name, such as "give it `Field(…, name="total")`".
@@ -29,8 +32,9 @@ pub type StoredName<'a> = (&'a str, Option<&'a str>);
 
 impl SuspectedRename {
     /// The advice that follows [`text`](Self::text).
-    pub const ADVICE: &str = "Its messages are kept. If the two are unrelated, start once with both in the \
-        code, or delete the old values with `fogfun state delete TYPE [NAME] --all-ids`.";
+    pub const ADVICE: &str = "Its messages are kept.";
+    /// The end of the first of the three lines of a [`refusal`](Self::refusal).
+    pub const HARM: &str = ", so it would start again from default values.";
 
     /// Whether the new code would leave stored values behind. It does not if the old name has none, or if it
     /// returns to names that all have values.
@@ -44,7 +48,7 @@ impl SuspectedRename {
 
     pub fn present(&self) -> impl Iterator<Item = StoredName<'_>> {
         self.new_names.iter().map(|new| match self.name {
-            Some(_) => (self.function_type.as_str(), Some(new.as_str())),
+            Some(_) => (self.moved_to.as_deref().unwrap_or(&self.function_type), Some(new.as_str())),
             None => (new.as_str(), None),
         })
     }
@@ -64,8 +68,21 @@ impl SuspectedRename {
     /// Tells the operator of a node that runs the new code which class waits, and how to keep its values.
     /// Each case has a way that needs no shell. The text has no final full stop.
     pub fn text(&self) -> String {
+        let Self { function_type, name, .. } = self.clone();
+        format!(
+            "{}. If the two are unrelated, start once with both in the code, or delete the old values with \
+             `{}`",
+            self.text_of_rename(),
+            Migration { function_type, name, action: Action::Count }.command()
+        )
+    }
+
+    fn text_of_rename(&self) -> String {
         let Self { function_type, finding, remedy, .. } = self;
         let waits = format!("waits instead of starting again from default values. {finding}. If so,");
+        if let Some(new) = &self.moved_to {
+            return format!("{new}, and {function_type} too, {waits} {remedy}, and restart the node");
+        }
         if self.name.is_some() {
             return format!("{function_type} {waits} {remedy}, and restart the node");
         }
@@ -85,10 +102,12 @@ impl SuspectedRename {
     /// runs, and would start again from default values after a `state rename` or a `state delete`.
     pub fn refusal(&self) -> String {
         format!(
-            "{}, so it would start again from default values.\nIf so, {}.\nIf the two are \
+            "{}{}\nIf so, {}.\nIf the two are \
              unrelated, take two steps: first add the new one beside the old one, and then remove the \
              old one.",
-            self.finding, self.remedy
+            self.finding,
+            Self::HARM,
+            self.remedy
         )
     }
 }

@@ -4,7 +4,7 @@
 //! the old name has values. This task searches at the start, after an edit, and after each migration.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,7 @@ struct HeldClassSearch {
     inbox: Arc<Inbox<ShellEvent>>,
     /// The suspects that the last search has confirmed.
     confirmed: RefCell<Vec<SuspectedRename>>,
+    withdrawn_types: RefCell<BTreeMap<String, String>>,
 }
 
 impl HeldClassTask {
@@ -47,7 +48,13 @@ impl HeldClassTask {
 
         renames.sort_by_key(|rename| rename.name.is_some());
         let inbox = Arc::clone(inbox);
-        let search = Rc::new(HeldClassSearch { edits, renames, inbox, confirmed: RefCell::default() });
+        let search = Rc::new(HeldClassSearch {
+            edits,
+            renames,
+            inbox,
+            confirmed: RefCell::default(),
+            withdrawn_types: RefCell::default(),
+        });
         Self { _task: executor.spawn(Rc::clone(&search).repeat()), search }
     }
 
@@ -61,6 +68,7 @@ impl HeldClassTask {
         let confirmed = self.search.confirmed.borrow();
         status.is_surveying_states |= confirmed.is_empty() && !self.search.edits.suspects().is_empty();
         status.suspected_renames.clone_from(&confirmed);
+        status.withdrawn_types.clone_from(&self.search.withdrawn_types.borrow());
     }
 }
 
@@ -74,6 +82,8 @@ impl HeldClassSearch {
 
     /// Returns `None` if the search has failed or is outdated, so that all classes keep waiting.
     async fn search(&self) -> Option<()> {
+        self.withdrawn_types.replace(self.edits.withdrawn_types().await);
+
         let mut suspects = self.edits.suspects();
         let with_values = self.find_values(&suspects).await?;
         let has_values = |(function_type, name): StoredName<'_>| {

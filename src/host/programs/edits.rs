@@ -5,13 +5,14 @@
 //! wait, before it sends the process a call. The task in `node/held_classes.rs` releases those classes.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::objects::Declarations;
-use fogfun_disk::files::{read_small_text, replace_file, sync_directory};
+use fogfun_disk::files::{lock_for_replacing, read_small_text, replace_file, sync_directory};
 use fogfun_module::CodeEdits;
 use fogfun_objects::edits::{self, Comparison};
 use fogfun_process::inbox::Inbox;
@@ -84,6 +85,11 @@ impl EditWatch {
         true
     }
 
+    pub(crate) async fn withdrawn_types(&self) -> BTreeMap<String, String> {
+        let path = self.data.lock().await.join(Declarations::FILE_NAME);
+        smol::unblock(move || edits::withdrawn_types(&read_small_text(&path).unwrap_or_default())).await
+    }
+
     pub(crate) fn tell_workers(&self) {
         self.inbox.push(ShellEvent::Hold(SuspectedRename::held_types(&self.suspects.borrow())));
     }
@@ -105,6 +111,7 @@ fn compare(file: &Path, data: &Path, at_start: &CodeEdits) -> io::Result<Compari
         now = edits::joined(&now, of_rust);
     }
 
+    let _lock = lock_for_replacing(&data.join(Declarations::FILE_NAME))?;
     let before = read_small_text(&data.join(Declarations::FILE_NAME))?;
     let comparison = edits::compare(&before, &now, &at_start.renames)?;
     if comparison.to_keep != before {
@@ -116,6 +123,7 @@ fn compare(file: &Path, data: &Path, at_start: &CodeEdits) -> io::Result<Compari
 
 /// Notes in the kept declarations that only the classes of `suspects` still wait.
 fn confirm(data: &Path, suspects: &[SuspectedRename]) {
+    let _lock = lock_for_replacing(&data.join(Declarations::FILE_NAME));
     if let Ok(before) = read_small_text(&data.join(Declarations::FILE_NAME))
         && let Ok(now) = edits::confirmed(&before, suspects)
         && now != before

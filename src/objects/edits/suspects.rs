@@ -3,6 +3,7 @@
 //! | gone | a new one could take its place if it |
 //! |---|---|
 //! | a field without `expires` | has its topic, or else has a type that its stored values fit |
+//! | a published field | has its topic in another class |
 //! | windows | has the same kind of result |
 //! | a table or buffer | is a table or buffer, whose types are not declared |
 //! | a class with state | has all its states, all topics of its inputs, or the topic of one of its fields |
@@ -38,6 +39,7 @@ impl DeclarationChange<'_> {
         let mut suspects = vec![SuspectedRename {
             function_type: former.to_owned(),
             name: None,
+            moved_to: None,
             finding: finding(place, &what, &new_names),
             new_names,
             remedy,
@@ -65,8 +67,15 @@ impl ClassComparison<'_> {
         let mut suspects = Vec::new();
         for (state, field) in self.gone(&before.fields, &now.fields).filter(|(_, it)| it.expires == 0.0) {
             let what = format!("the field {}.{}", now.name, field.name);
-            let remedy = now.language.keep_field(state);
-            suspects.extend(self.suspect(state, &what, remedy, &self.heirs_of_field(field)));
+            let remedy = self.remedy_for_field(state, field);
+            if let Some((function_type, heir)) = self.heir_in_other_class(field) {
+                let finding = at(heir.place, &format!("{what} seems moved to {function_type}"));
+                let moved_to = Some(function_type.to_owned());
+                let suspect = self.suspect(state, &what, remedy, &[heir]);
+                suspects.extend(suspect.map(|it| SuspectedRename { moved_to, finding, ..it }));
+            } else {
+                suspects.extend(self.suspect(state, &what, remedy, &self.heirs_of_field(field)));
+            }
         }
         for (state, _) in self.gone(&before.windows, &now.windows) {
             let what = format!("the method {}.{state}", now.name);
@@ -83,6 +92,35 @@ impl ClassComparison<'_> {
             suspects.extend(self.suspect(state, &what, remedy, &heirs));
         }
         suspects
+    }
+
+    /// Says how to keep the values of a field that is gone.
+    pub(super) fn remedy_for_field(&self, state: &str, field: &DeclaredField) -> String {
+        if self.heir_in_other_class(field).is_some() {
+            return format!("move it back to {}, because its values cannot follow it", self.now.name);
+        }
+
+        let mut added = self.added(&self.before.fields, &self.now.fields);
+        if added.any(|(_, new)| shares_topic(field, new) && !self.fits(&field.shape, &new.shape)) {
+            return "keep the old field too, and convert its values as in the recipe \"A new shape for a \
+                    state\", because they do not fit the new type"
+                .to_owned();
+        }
+        self.now.language.keep_field(state)
+    }
+
+    /// Returns the new field of another class that has taken the topic of `field`, and that class's type.
+    fn heir_in_other_class(&self, field: &DeclaredField) -> Option<(&str, Heir<'_>)> {
+        if self.now.fields.values().any(|own| shares_topic(field, own)) {
+            return None;
+        }
+        self.edit.now.classes.iter().find_map(|(function_type, class)| {
+            let before = self.edit.before.classes.get(function_type);
+            let is_new = |state: &str| before.is_none_or(|before| !before.fields.contains_key(state));
+            let (state, new) =
+                class.fields.iter().find(|(state, new)| shares_topic(field, new) && is_new(state))?;
+            Some((function_type.as_str(), Heir { state, place: &new.place, is_spelled_out: false }))
+        })
     }
 
     fn heirs_of_field(&self, field: &DeclaredField) -> Vec<Heir<'_>> {
@@ -132,6 +170,7 @@ impl ClassComparison<'_> {
         Some(SuspectedRename {
             function_type: self.function_type.to_owned(),
             name: Some(state.to_owned()),
+            moved_to: None,
             finding: finding(place, what, &new_names),
             new_names,
             remedy,
@@ -159,7 +198,7 @@ impl ClassComparison<'_> {
     }
 }
 
-fn could_replace(old: &DeclaredClass, new: &DeclaredClass) -> bool {
+pub(super) fn could_replace(old: &DeclaredClass, new: &DeclaredClass) -> bool {
     let has_states = lasting_states(old).all(|state| lasting_states(new).any(|other| other == state));
     let has_inputs = !old.topics.is_empty() && old.topics.is_subset(&new.topics);
     let has_output = old.fields.values().any(|old| new.fields.values().any(|new| shares_topic(old, new)));

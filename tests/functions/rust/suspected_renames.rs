@@ -82,6 +82,8 @@ fn in_python_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
             "",
         ),
         (&[("'home'", "'house'")], "home/meter>house/meter"),
+        (&[("total: int = Field(0", "total: int = 0\n    energy: int = Field(0")], ""),
+        (&[("    total:", "    pass\nclass Part(Function, app=app):\n    total:")], "total>total"),
     ];
     let Some(python) = python() else { return };
     let edit =
@@ -99,6 +101,14 @@ fn in_python_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
     for ((edits, expected), now) in cases.iter().zip(&declared[1..]) {
         assert_eq!(suspects(&declared[0], now, &[]), *expected, "{edits:?}");
     }
+
+    let compared = |case: usize| compare(&declared[0], &declared[case + 1], &[]).unwrap();
+    let unfit = compared(3).suspects[0].text();
+    assert!(unfit.contains("A new shape for a state") && !unfit.contains("name="), "{unfit}");
+    assert!(unfit.contains("`fogfun state delete home/meter total --all-ids`"), "{unfit}");
+    assert!(!compared(cases.len() - 2).warnings.concat().contains("no longer published"));
+    let moved = &compared(cases.len() - 1).suspects[0];
+    assert!(moved.holds("home/part") && moved.text().contains("move it back to Meter"), "{moved:?}");
 }
 
 #[test]
