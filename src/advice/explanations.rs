@@ -233,15 +233,12 @@ explain! {
      Then run `dlq retry` or `dlq drop`." {
         DeadLetter => "A message or record has become a dead letter.";
         DeadLettersDropped =>
-            "Dead letters were dropped, because a worker thread has 1,000 of them, or 4 MiB, for one \
-             function type, or for one ingress or egress and kind of reason. It keeps the first 10 and the \
-             newest.";
+            "Dead letters were dropped, because they have filled [their share of \
+             storage](guarantees.md#what-was-acknowledged-is-kept), or a board is short of room. Free some \
+             space, or raise `base_bytes`.";
         DeadLettersFull =>
             "The limit on dead letters is reached under `whenFull: wait`, so the node stops accepting \
              records.";
-        ClientLettersDropped =>
-            "A client caused 100 dead letters in one ingress. Further ones are counted and dropped, except \
-             under `whenFull: wait`.";
     }
 
     "Build the program with a feature":
@@ -597,8 +594,8 @@ explain! {
             and Rust).";
         NotPublishable => "A function sent an egress a value that the egress cannot publish or send as a \
             request.";
-        Skipped => "Every method of a hub has skipped this record of [a \
-            site](listener.md#the-health-of-sites). The dead letter is [quiet](#quiet-dead-letters).";
+        Skipped => "A method has [skipped this record](python.md#inputs), and no other has taken it. The \
+            dead letter is [quiet](#quiet-dead-letters).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version stored the dead letter without a kind.";
     }

@@ -375,7 +375,9 @@ fn check_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
         sum.dropped += group.dropped;
-        sum.full = sum.full.take().or_else(|| group.full.clone());
+        if group.full.is_some() && matches!(sum.full, None | Some(FullGroup::Filling)) {
+            sum.full.clone_from(&group.full);
+        }
         sum.first_at_ms = earlier(sum.first_at_ms, group.first_at_ms);
         if newest_ms(sum) < newest_ms(group) {
             sum.newest.clone_from(&group.newest);
@@ -433,7 +435,7 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     } else {
         (format!("--id {of} --reason {kind}"), "letters".to_owned())
     };
-    Problem {
+    let mut problem = Problem {
         kind: AlarmKind::DeadLetter,
         halts,
         text: followed_by(summary, &reason),
@@ -471,7 +473,13 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
         link: Some(link),
         command: Some(format!("fogfun dlq list {which}")),
         connector: None,
+    };
+    if group.full == Some(FullGroup::Filling) {
+        problem.text.push_str(
+            " (dead letters fill half of their share of storage; `base_bytes` in the board file raises it)",
+        );
     }
+    problem
 }
 
 /// Whether this board is a voter. A board that joins becomes one when it has a copy of the state.
@@ -613,6 +621,17 @@ mod tests {
             last_error: Some("10.0.0.7:1883: Connection refused (os error 111)".to_owned()),
             ..ConnectorStatus::default()
         }
+    }
+
+    #[test]
+    fn dead_letters_that_fill_half_of_their_share_name_the_setting() {
+        let text = |full| {
+            let pile = DeadLetterSummary { full, ..group("a/f", "", 7, "why", 5_000) };
+            let worker = WorkerStatus { dead_letter_piles: vec![pile], ..Default::default() };
+            judged(NodeStatus::default(), vec![worker]).problems.remove(0).text
+        };
+        assert!(text(Some(FullGroup::Filling)).contains("half of their share of storage; `base_bytes`"));
+        assert!(!text(None).contains("base_bytes"));
     }
 
     fn group(of: &str, kind: &str, letters: u64, reason: &str, at_ms: u64) -> DeadLetterSummary {

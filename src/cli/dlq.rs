@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, Status};
-use fogfun_core::limits::DEAD_LETTERS_MAX;
+use fogfun_core::admin::{
+    AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, LETTER_BATCH_PAUSE, Status,
+};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
@@ -84,19 +85,48 @@ fn retry_letters(retry: DlqRetry) -> Result<Exit, Failure> {
     let Some(count) = count(&retry.data, &letters, retry.yes, "send them again")? else {
         return Ok(Exit::Done);
     };
-    // Each request retries as many dead letters as the node has room for. A message that fails again becomes
-    // a new dead letter, so the loop stops at the number that was counted first.
-    let mut sent = 0;
-    ask::repeat(&retry.data, &AdminRequest::DeadLetterRetry { letters }, count, &mut sent)?;
-    print(&format!("sent again: {sent}"));
-    Ok(Exit::Done)
+    let (sent, refusal) =
+        run_batches(&retry.data, &letters, |letters| AdminRequest::DeadLetterRetry { letters }, count)?;
+    if sent > 0 || refusal.is_none() {
+        print(&format!("sent again: {sent}"));
+    }
+    refusal.map_or(Ok(Exit::Done), |text| Err(ask::refusal(&AdminRequest::DeadLetterRetry { letters }, text)))
 }
 
 fn drop_letters(drop: DlqDrop) -> Result<Exit, Failure> {
     let letters = filter(drop.key, drop.function_type, drop.id, drop.reason);
-    match count(&drop.data, &letters, drop.yes, "drop them permanently")? {
-        Some(_) => ask::done(&drop.data, &AdminRequest::DeadLetterDrop { letters }, "dropped"),
-        None => Ok(Exit::Done),
+    if count(&drop.data, &letters, drop.yes, "drop them permanently")?.is_some() {
+        let (dropped, _) =
+            run_batches(&drop.data, &letters, |letters| AdminRequest::DeadLetterDrop { letters }, u64::MAX)?;
+        print(&format!("dropped: {dropped}"));
+    }
+    Ok(Exit::Done)
+}
+
+/// Repeats a request until it has gone through all matching dead letters. Returns how many it has affected,
+/// and why it has left one, if it has.
+///
+/// It stops early once it has affected `count_max`. A stopped node is opened anew for each request, so it
+/// cannot tell which letters have failed again.
+fn run_batches(
+    data: &Path,
+    letters: &DeadLetterFilter,
+    request: fn(DeadLetterFilter) -> AdminRequest,
+    count_max: u64,
+) -> Result<(u64, Option<String>), Failure> {
+    let request = request(DeadLetterFilter { command: Some(fastrand::u64(..)), ..letters.clone() });
+    let mut total = 0;
+    let mut first_refusal = None;
+    loop {
+        let AdminReply::LetterBatch { count, has_more, refusal } = ask::reply(data, &request)? else {
+            return Err(ask::unexpected());
+        };
+        total += count;
+        first_refusal = first_refusal.or(refusal);
+        if !has_more || total >= count_max {
+            return Ok((total, first_refusal));
+        }
+        std::thread::sleep(LETTER_BATCH_PAUSE);
     }
 }
 
@@ -148,7 +178,7 @@ pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
     let retry = with_data(&format!("fogfun dlq retry --type {name} --yes"), data);
     format!(
         "If a wrong field is the cause, correct it. The waiting messages then run in their order: {set}\n\
-         Or, if fewer than {DEAD_LETTERS_MAX} wait, set them aside as dead letters: {add}\n\
+         Or set them aside as dead letters: {add}\n\
          Then try again within {SET_ASIDE_MINUTES} minutes, which also sets aside those that have come \
          meanwhile.\n\
          When the cause is fixed, send them again, unless they would overwrite newer values: {retry}"
@@ -182,7 +212,7 @@ fn filter(
     id: Option<String>,
     reason: Option<String>,
 ) -> DeadLetterFilter {
-    DeadLetterFilter { key, function_type, id, reason, group: None }
+    DeadLetterFilter { key, function_type, id, reason, ..DeadLetterFilter::default() }
 }
 
 /// Returns the number of matching dead letters, or prints it and returns `None` if `--yes` is missing.
@@ -191,7 +221,8 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
         let text = "select dead letters by a key, an address, --type, --id or --reason";
         return Err(Failure::usage(text));
     }
-    let count = ask::count(data, &AdminRequest::DeadLetterCount { letters: letters.clone() })?;
+    let (count, _) =
+        run_batches(data, letters, |letters| AdminRequest::DeadLetterCount { letters }, u64::MAX)?;
     if count == 0 {
         let text = "not found: no dead letter matches; `fogfun dlq list` shows the type and id of each. A \
                     record that an ingress refused has the type fogfun/session. Skipped records, and those \

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use fogfun_core::admin::{AlarmKind, DeclaredStatus, ListenerStatus, Status};
+use fogfun_core::admin::{DeclaredStatus, ListenerStatus, Status};
 
 use super::check_result::CheckResult;
 use super::words::{bytes, count, duration, grouped};
@@ -10,7 +10,7 @@ use super::words::{bytes, count, duration, grouped};
 /// Returns the listener's rows of `status`: its clients, and each kind of problem in the last minutes.
 pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     let Some(listener) = status.listener() else { return Vec::new() };
-    let mut rows = summary_rows(status, listener);
+    let mut rows = summary_rows(listener);
 
     rows.extend(declared_rows(&listener.declared, status.node.runtime_ms).into_iter().map(|text| ("", text)));
     if listener.expected > 0 && listener.kept_results > 0 {
@@ -26,7 +26,6 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         rows.push(("", format!("{} forbidden by the access list", grouped(listener.forbidden))));
     }
 
-    rows.extend(letters_dropped(status).map(|text| ("", text)));
     if let Some(id) = &listener.clean_with_qos_2 {
         let id = id.escape_debug();
         rows.push((
@@ -55,9 +54,8 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
 }
 
 /// Returns the two rows that are always shown, which count the clients and the records.
-fn summary_rows(status: &Status, listener: &ListenerStatus) -> Vec<(&'static str, String)> {
+fn summary_rows(listener: &ListenerStatus) -> Vec<(&'static str, String)> {
     let ListenerStatus { connected, absent, queued, dropped, retained, .. } = *listener;
-    let dropped = dropped + status.node.events.get(AlarmKind::ClientLettersDropped.as_str()).unwrap_or(&0);
     vec![
         (
             "Listener",
@@ -133,9 +131,6 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
         ));
     }
 
-    let advice = "correct the client that `fogfun dlq list` shows; `whenFull: wait` keeps all dead letters";
-    report.extend(letters_dropped(status).map(|text| CheckResult::warn(CHECK, text, advice)));
-
     for function in status.functions().filter(|function| !function.in_helpers) {
         if let Some(cost_us) = function.cost_us.filter(|cost_us| *cost_us > SLOW_US) {
             let text = format!(
@@ -151,14 +146,6 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
         }
     }
     report
-}
-
-/// Describes how often a client's invalid records were dropped instead of kept as dead letters. The count is
-/// among the node's events, because the ingresses report it, and not the listener.
-fn letters_dropped(status: &Status) -> Option<String> {
-    let kind = AlarmKind::ClientLettersDropped.as_str();
-    let why = "a client sent too many invalid records to keep them all as dead letters";
-    Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
 }
 
 /// The most declared MQTT sessions (those of sites and of module.yaml) that `status` lists. Chosen: they fit
@@ -177,15 +164,9 @@ mod tests {
 
     #[test]
     fn records_that_are_lost_in_other_ways_than_by_a_full_queue_are_shown() {
-        let node = json!({ "events": { "client-letters-dropped": 160 } });
         let workers = json!([{ "sessions": [{ "listener": { "discarded": 3 } }] }]);
-        let status = json!({ "node": node, "workers": workers }).into();
-        let rows = rows(&status);
-        assert!(
-            rows[2].1.starts_with("3 discarded") && rows[3].1.starts_with("160 × client-letters-dropped")
-        );
-        assert_eq!(check(&status)[0].text, rows[3].1);
-        assert!(rows[1].1.contains("160 dropped"));
+        let status = json!({ "workers": workers }).into();
+        assert!(rows(&status)[2].1.starts_with("3 discarded"));
     }
 
     #[test]

@@ -138,6 +138,7 @@ impl Member {
             MemberInput::RelayFailure(why) => self.about.relay_failure = why,
             MemberInput::Load(load) => self.about.compute = Some(load),
             MemberInput::Snapshots(snapshots) => self.about.snapshots = Some(snapshots),
+            MemberInput::ShortOfRoom(is_short) => self.about.is_short_of_room = is_short.then_some(true),
             MemberInput::Twins(twins) => self.about.twins = Some(twins).filter(|twins| !twins.is_empty()),
             MemberInput::Admission(admission) => self.about.admission = admission,
             MemberInput::ShutOut { why } => {

@@ -139,6 +139,9 @@ pub struct PeerInfo {
     /// per feature, such as `has_migrations`.
     #[n(32)]
     pub features: Option<u8>,
+    /// Set while the board has little room left on its disk or in its base.
+    #[n(33)]
+    pub is_short_of_room: Option<bool>,
 }
 
 impl PeerInfo {
@@ -167,6 +170,7 @@ impl PeerInfo {
         ClusterCapabilities {
             features,
             sizes: SizeLimits::from_memory(self.worker_memory_bytes.unwrap_or(0)),
+            is_short_of_room: self.is_short_of_room == Some(true),
         }
     }
 
@@ -436,8 +440,9 @@ impl GossipTable {
     }
 
     /// The features and size limits that this board and all members have in common. A member that has
-    /// gossiped nothing counts as `unknown`.
+    /// gossiped nothing counts as `unknown`, but not as short of room, which only it could take back.
     pub fn support(&self, members: &Members, unknown: ClusterCapabilities) -> ClusterCapabilities {
+        let unknown = ClusterCapabilities { is_short_of_room: false, ..unknown };
         let of_board = |board| self.get(board).map_or(unknown, PeerInfo::support);
         members.all().map(of_board).fold(of_board(self.own), ClusterCapabilities::common)
     }

@@ -6,12 +6,14 @@ use crate::limits::SizeLimits;
 pub struct ClusterCapabilities {
     pub features: DataFeatures,
     pub sizes: SizeLimits,
+    /// Whether a member has little room left on its disk or in its base.
+    pub is_short_of_room: bool,
 }
 
 impl ClusterCapabilities {
     /// What a board with this version and these limits supports.
     pub const fn newest(sizes: SizeLimits) -> Self {
-        Self { features: DataFeatures::ALL, sizes }
+        Self { features: DataFeatures::ALL, sizes, is_short_of_room: false }
     }
 
     #[must_use]
@@ -20,6 +22,7 @@ impl ClusterCapabilities {
         Self {
             features: self.features.min(other.features),
             sizes: if is_smaller { other.sizes } else { self.sizes },
+            is_short_of_room: self.is_short_of_room || other.is_short_of_room,
         }
     }
 }
@@ -57,6 +60,8 @@ pub enum DataFeature {
     /// [Lists of message ids](crate::connector::id::RecentIds) with fingerprints of the payloads, and the
     /// archives of their bursts.
     MessageIdFingerprints,
+    /// The stored index of dead letters, which a group needs beyond those that are indexed in memory.
+    LetterIndex,
     /// A new feature goes before this variant.
     End,
 }

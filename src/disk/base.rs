@@ -629,6 +629,12 @@ impl LmdbReader {
         }
     }
 
+    /// The bytes of the pages that hold keys and values. The file also has free pages.
+    pub fn used_bytes(&self) -> Result<u64, BaseError> {
+        let stat = self.read(|transaction| self.shared.values.stat(transaction).map_err(base_error))?;
+        Ok(stat.non_free_page_size() as u64)
+    }
+
     /// The size of the base's pages: that of the kernel which created it, up to 32 KiB.
     pub fn page_bytes(&self) -> u64 {
         self.shared.env.unnamed_database_stat().page_size.into()

@@ -42,6 +42,7 @@ pub mod operator;
 pub mod panics;
 pub mod programs;
 pub mod ram;
+pub mod room;
 pub mod sensors;
 pub mod snapshots;
 pub mod users;

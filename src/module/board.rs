@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::limits::{
-    DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_DEFAULT, MQTT_PAYLOAD_BYTES_MAX,
-    PUBLISH_RESERVE_BYTES, SizeLimits, WORKERS_MAX, WorkerLimits, channel_bytes_max,
+    BASE_SHARE_DIVISOR, DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX, EFFECTS_BYTES_DEFAULT,
+    MQTT_PAYLOAD_BYTES_MAX, PUBLISH_RESERVE_BYTES, SizeLimits, WORKERS_MAX, WorkerLimits, channel_bytes_max,
 };
 use fogfun_store::CompressionMode;
 use toml::de::{DeTable, DeValue};
@@ -236,6 +236,7 @@ impl BoardProfile {
             messages_max: u64::from(self.waiting_messages_max),
             dead_letters_max: DEAD_LETTERS_MAX,
             dead_letter_bytes_max: DEAD_LETTER_BYTES_MAX,
+            dead_letter_share_bytes: self.mapped_base_bytes() / BASE_SHARE_DIVISOR / u64::from(self.workers),
             // Waiting results get only a quarter of the LMDB base, because its pages may be half empty and
             // states need room too.
             backlog_bytes_max: self.mapped_base_bytes() / 4,

@@ -14,9 +14,9 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0x1e81_c406_b627_4112),
-    (Workload::Counting, 2, 0xe761_170d_efa2_5cb7),
-    (Workload::Counting, 3, 0x16c3_1aa2_07c4_1815),
+    (Workload::Counting, 1, 0x6d4e_b210_7bc9_a0a8),
+    (Workload::Counting, 2, 0xff8b_3dee_a5a5_2fdb),
+    (Workload::Counting, 3, 0xecc3_1d79_9521_0e68),
     (Workload::Trees, 1, 0x7a70_0523_f847_1e85),
     (Workload::Trees, 2, 0xf66f_d972_7a2c_9cf0),
     (Workload::Trees, 3, 0x8cbe_ecea_91a9_62ec),

@@ -65,6 +65,7 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> 
         | AdminReply::StoredStates { .. }
         | AdminReply::Objects { .. }
         | AdminReply::EntitySettings { .. }
+        | AdminReply::LetterBatch { .. }
         | AdminReply::Retained { .. } => {
             unreachable!("the page sends no request that has this reply")
         }

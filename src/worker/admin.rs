@@ -11,29 +11,30 @@ use find::SearchFilter;
 pub(super) use find::StateSearch;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
-    QueueKind, Stopped, WorkerStatus,
+    AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, EventText, IdCalls, QueueKind, Stopped,
+    WorkerStatus,
 };
 use fogfun_core::function::effects::{Change, Mutation};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName, TypedValue};
+use letter_commands::LetterAction;
+pub(super) use letter_commands::LetterCommands;
 use letters::DeadLetterView;
 
-use super::channels::{credit_of, join};
+use super::channels::credit_of;
 use super::delayed::TimerKey;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
-use super::memory::MemoryWatermark;
 use super::states::EntriesToDelete;
 use super::task_error::TaskError;
 use super::{CONNECTOR_TYPE, InvocationMonitor, Worker, refresh};
 
 mod find;
+mod letter_commands;
 mod letters;
 mod set;
 mod show;
@@ -158,12 +159,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             AdminRequest::DeadLetterList { letters, after, entries_max } => {
                 self.letters().list(&letters, &cursor(after)?, count(entries_max))
             }
-            AdminRequest::DeadLetterGroups => self.letters().group(),
+            AdminRequest::DeadLetterGroups => self.letters().group(&self.dead_letters),
             AdminRequest::DeadLetterCount { letters } => {
-                Ok(AdminReply::Done { count: self.letters().find(&letters)?.len() as u64 })
+                self.run_letter_command(now, LetterAction::Count, &letters)
             }
-            AdminRequest::DeadLetterRetry { letters } => self.retry_dead_letters(now, &letters),
-            AdminRequest::DeadLetterDrop { letters } => self.drop_dead_letters(now, &letters),
+            AdminRequest::DeadLetterRetry { letters } => {
+                self.run_letter_command(now, LetterAction::Retry, &letters)
+            }
+            AdminRequest::DeadLetterDrop { letters } => {
+                self.run_letter_command(now, LetterAction::Drop, &letters)
+            }
             AdminRequest::DeadLetterAdd { egress } => {
                 Ok(AdminReply::Done { count: self.set_aside(now, &egress).map_err(TaskError::Refused)? })
             }
@@ -213,25 +218,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut calls = IdCalls { now_ms: now.as_millis(), ..IdCalls::default() };
         if let Some((function_type, id)) = address {
             let address = parse_address(&function_type, &id)?;
-            calls = show::why(calls, &address, &self.journal, &self.instances, &self.dead_letters);
+            let letters = self.dead_letters.count_at(&address, &self.storage);
+            calls = show::why(calls, &address, &self.journal, &self.instances, letters);
         }
         Ok(AdminReply::Why(Box::new(calls)))
-    }
-
-    fn drop_dead_letters(
-        &mut self,
-        now: Instant,
-        letters: &DeadLetterFilter,
-    ) -> Result<AdminReply, TaskError> {
-        let found = self.letters().find(letters)?;
-        let count = found.len() as u64;
-        for key in found {
-            if let Some(dead) = self.letters().read(&key)? {
-                self.connectors.forget_refusals(&key);
-                self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
-            }
-        }
-        Ok(AdminReply::Done { count })
     }
 
     fn status(&self, now: Instant) -> Result<WorkerStatus, TaskError> {
@@ -388,54 +378,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             )));
         }
         Ok(())
-    }
-
-    /// Retries dead letters in key order, which is the order of failure within an address. Retries at least
-    /// one, and stops when memory or the epoch is full. The remaining dead letters are kept.
-    fn retry_dead_letters(
-        &mut self,
-        now: Instant,
-        letters: &DeadLetterFilter,
-    ) -> Result<AdminReply, TaskError> {
-        let mut count = 0;
-        let mut error = None;
-        for key in self.letters().find_for_retry(letters)? {
-            let has_room = !self.is_above(MemoryWatermark::Suspend)
-                && !self.epochs.is_full()
-                && self.admit_stored_message();
-            if count > 0 && !has_room {
-                break;
-            }
-
-            // The dead letter may be gone: an earlier retry in this loop may have failed at once, and its new
-            // dead letter may have displaced this one.
-            let Some(dead) = self.letters().read(&key)? else { continue };
-            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
-            let Some(target) = address_of(function_type, id) else { continue };
-            let is_record = *target.function_type() == CONNECTOR_TYPE;
-            if is_record && let Err(text) = self.check_retry(&target, &dead.letter) {
-                error.get_or_insert(text);
-                continue;
-            }
-
-            self.connectors.forget_refusals(&key);
-            // Delete the dead letter before retrying it, so that there is room to store it again if the retry
-            // fails.
-            self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
-            if is_record {
-                self.retry_connector_letter(now, &target, dead.letter);
-            } else {
-                let message = join(target, dead.letter);
-                self.epochs.add_dirty(credit_of(&message) as usize);
-                self.deliver(now, message.target.key_group(), message);
-            }
-            count += 1;
-        }
-
-        match error {
-            Some(text) if count == 0 => Err(TaskError::Refused(text)),
-            _ => Ok(AdminReply::Done { count }),
-        }
     }
 
     fn set_state(

@@ -1,9 +1,10 @@
-//! A worker's dead letters, in bounded groups. A full group keeps its oldest and its newest ones, and only
-//! counts the rest.
+//! A worker's dead letters, in groups with [bounds](bounds). A group that must lose letters keeps its oldest
+//! and its newest ones, and only counts the rest.
 //!
 //! A group holds the failures of one ingress or egress with one kind of reason, or those of one function
-//! type. So a faulty device displaces dead letters only in the groups that it fills. Each kind of
-//! [quiet letters](DeadLetterKind::is_quiet) is a further group, which always drops when it is full.
+//! type. Each kind of [quiet letters](DeadLetterKind::is_quiet) is a further group, which always drops when
+//! it is full. When the groups have filled their share of storage, the largest one loses letters. So a faulty
+//! device displaces none of a smaller group.
 //!
 //! ```text
 //! the first 10, which show how it began │ dropped, and counted durably │ the newest
@@ -12,119 +13,132 @@
 //! dropped, the intake closes, and an address whose message would exceed the bound keeps retrying. A result
 //! that its peer has refused drops nothing in either case: its egress's backlog holds it.
 //!
-//! Dead letters and drop counts are ordinary stored keys, so one log frame holds the deletion, the new dead
-//! letter and the count. This module keeps an index of them, which each start rebuilds.
+//! Dead letters, drop counts and the [index] are ordinary stored keys, so one log frame holds all changes
+//! that a new dead letter causes.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
 
+use bounds::LetterBounds;
 use embassy_time::Instant;
 use fogfun_core::admin::{
     AlarmKind, DeadLetterKind, DeadLetterSummary, EventText, FullGroup, NewestDeadLetter,
 };
-use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, KeyKind, group_of, kind_prefix};
+use fogfun_core::state::key::{Key, KeyKind, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, decode_counter, decode_dead_letter, encode_counter, encode_dead_letter,
 };
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::DeadLetterOverflowPolicy;
+use group::{GroupReader, LetterGroup};
+use index::{IndexedLetter, LetterIndex, LetterPlace, scan_unchecked};
 
-use super::damage::{UncheckedReader, damaged};
+use super::damage::damaged;
 use super::epochs::EpochTracker;
 use super::outputs::OutputQueue;
 use super::storage::Storage;
 use super::{CONNECTOR_TYPE, WorkerConfig};
 
-/// Invariant: the index lists exactly the dead letters that storage holds after the working epoch.
+mod bounds;
+mod group;
+mod index;
+
+/// Invariant: the index and the groups' tallies cover exactly the dead letters that storage holds after the
+/// working epoch, unless damage has destroyed some of either.
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
     when_full: DeadLetterOverflowPolicy,
-    groups: BTreeMap<LetterGroupKey, LetterGroupIndex>,
-    messages_max: usize,
-    bytes_max: usize,
-    memory_bytes: usize,
+    bounds: LetterBounds,
+    groups: BTreeMap<LetterGroupKey, LetterGroup>,
+    index: LetterIndex,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct LetterGroupKey {
+struct LetterGroupKey {
     /// A connector's name or a function type.
     of: String,
     /// The kind of reason, for a connector. Empty for the failures of a function type.
     kind: String,
 }
 
-#[derive(Default, Debug)]
-struct LetterGroupIndex {
-    /// Maps the time and key of each dead letter to the bytes that it counts towards the bound.
-    letters: BTreeMap<(u64, Vec<u8>), usize>,
-    bytes: usize,
-    /// Dead letters dropped since the data directory was created, by the key group of their address.
-    dropped: BTreeMap<KeyGroup, u64>,
+/// Writes keys in the working epoch, and counts their bytes.
+struct LetterWriter<'a, B> {
+    storage: &'a mut Storage<B>,
+    epochs: &'a mut EpochTracker,
 }
 
 impl DeadLetters {
     pub(crate) fn new(WorkerConfig { limits, application, .. }: &WorkerConfig) -> Self {
         Self {
-            messages_max: limits.dead_letters_max,
-            bytes_max: limits.dead_letter_bytes_max,
             when_full: application.when_full(),
+            bounds: LetterBounds::new(limits),
             groups: BTreeMap::new(),
-            memory_bytes: 0,
+            index: LetterIndex::default(),
         }
+    }
+
+    pub(crate) fn set_support(&mut self, features: DataFeatures, is_short_of_room: bool) {
+        self.bounds.set_support(features, is_short_of_room);
     }
 
     /// The number of dead letters that are not quiet.
     pub(crate) fn count(&self) -> u64 {
-        self.ordinary_groups().map(|group| group.letters.len() as u64).sum()
+        self.ordinary_groups().map(|(_, group)| group.total().letters).sum()
     }
 
-    /// The number of dead letters that are not quiet, per function type and id.
-    pub(crate) fn by_address(&self) -> BTreeMap<(&str, &str), u64> {
-        let mut counts = BTreeMap::new();
-        for (_, key) in self.ordinary_groups().flat_map(|group| group.letters.keys()) {
-            if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) {
-                *counts.entry((function_type, id)).or_default() += 1;
-            }
-        }
-        counts
+    /// The number of an address's dead letters that are not quiet; `None` if it has none.
+    pub(crate) fn count_at(&self, address: &Address, storage: &Storage<impl BaseRead>) -> Option<u64> {
+        let count = self.index.count_at(address.function_type().as_str(), address.id(), storage);
+        (count > 0).then_some(count)
+    }
+
+    /// The keys of the newest `count` letters of each group that is not quiet.
+    pub(crate) fn newest_keys(&self, count: usize, storage: &Storage<impl BaseRead>) -> Vec<Vec<u8>> {
+        let of_group = |(name, group): (&LetterGroupKey, &LetterGroup)| {
+            group.newest(count, &GroupReader { name, index: &self.index, storage })
+        };
+        self.ordinary_groups().flat_map(of_group).map(|letter| letter.key).collect()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes
+        self.index.memory_bytes()
     }
 
     pub(crate) fn assert_sum(&self) {
-        let letters = self.groups.values().flat_map(|group| group.letters.keys());
-        debug_assert_eq!(self.memory_bytes, letters.map(|(_, key)| INDEXED_BYTES + key.len()).sum::<usize>());
+        self.index.assert_sum();
     }
 
     /// Whether the worker must stop accepting records: the module forbids dropping dead letters, and a group
     /// of them may have no room for another.
     pub(crate) fn closes_intake(&self) -> bool {
-        self.when_full == DeadLetterOverflowPolicy::Wait
-            && self.groups.iter().any(|(name, it)| !self.drops(name) && self.is_full(it))
+        if self.when_full != DeadLetterOverflowPolicy::Wait {
+            return false;
+        }
+        let shared_bytes = self.shared_bytes();
+        self.ordinary_groups().any(|(name, group)| self.bounds.is_full(name, group, shared_bytes))
     }
 
     /// Summarises each group of dead letters for `status`: how many it holds and has dropped, and its newest
     /// one.
     pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
-        let groups =
-            self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
-        let status = |(name, group): (&LetterGroupKey, &LetterGroupIndex)| DeadLetterSummary {
-            of: name.of.clone(),
-            kind: name.kind.clone(),
-            letters: group.letters.len() as u64,
-            dropped: group.dropped.values().sum(),
-            full: self
-                .is_full(group)
-                .then(|| if self.drops(name) { FullGroup::Drops } else { FullGroup::Waits }),
-            first_at_ms: group.letters.keys().next().map(|(at_ms, _)| *at_ms),
-            newest: group.letters.keys().next_back().and_then(|(_, key)| newest(storage, key)),
+        let shared_bytes = self.shared_bytes();
+        let status = |(name, group): (&LetterGroupKey, &LetterGroup)| {
+            let reader = GroupReader { name, index: &self.index, storage };
+            DeadLetterSummary {
+                of: name.of.clone(),
+                kind: name.kind.clone(),
+                letters: group.total().letters,
+                dropped: group.dropped.values().sum(),
+                full: self.fullness(name, group, shared_bytes),
+                first_at_ms: group.first_at_ms(&reader),
+                newest: group.newest(1, &reader).first().and_then(|letter| newest(storage, &letter.key)),
+            }
         };
+        let groups = self.groups.iter().filter(|(_, it)| it.total().letters > 0 || !it.dropped.is_empty());
         groups.map(status).collect()
     }
 
@@ -134,58 +148,17 @@ impl DeadLetters {
     }
 
     pub(crate) fn has_room(&self, function_type: &TypeName) -> bool {
-        let group = self.groups.get(&LetterGroupKey::new(function_type.as_str(), "", ""));
-        group.is_none_or(|group| !self.is_full(group))
+        !self.is_full(&LetterGroupKey::new(function_type.as_str(), "", ""))
     }
 
     /// Whether another dead letter of this kind may drop an earlier one.
     pub(crate) fn would_drop(&self, target: &Address, kind: DeadLetterKind) -> bool {
         let name = LetterGroupKey::new(target.function_type().as_str(), target.id(), kind.as_str());
-        self.when_full == DeadLetterOverflowPolicy::Drop
-            && self.groups.get(&name).is_some_and(|group| self.is_full(group))
+        self.when_full == DeadLetterOverflowPolicy::Drop && self.is_full(&name)
     }
 
-    fn ordinary_groups(&self) -> impl Iterator<Item = &LetterGroupIndex> {
-        self.groups.iter().filter(|(name, _)| !name.is_quiet()).map(|(_, group)| group)
-    }
-
-    fn drops(&self, name: &LetterGroupKey) -> bool {
-        self.when_full == DeadLetterOverflowPolicy::Drop || name.is_quiet()
-    }
-
-    fn is_full(&self, group: &LetterGroupIndex) -> bool {
-        group.letters.len() >= self.messages_max || group.bytes + VALUE_BYTES_DEFAULT > self.bytes_max
-    }
-
-    fn index(&mut self, name: LetterGroupKey, at_ms: u64, key: &[u8], bytes: usize) {
-        let bytes = bytes.min(VALUE_BYTES_DEFAULT);
-        self.memory_bytes += INDEXED_BYTES + key.len();
-        let group = self.groups.entry(name).or_default();
-        group.bytes += bytes;
-        group.letters.insert((at_ms, key.to_vec()), bytes);
-    }
-
-    fn unindex(&mut self, name: &LetterGroupKey, at_ms: u64, key: &[u8]) {
-        if let Some(group) = self.groups.get_mut(name)
-            && let Some(bytes) = group.letters.remove(&(at_ms, key.to_vec()))
-        {
-            group.bytes -= bytes;
-            self.memory_bytes -= INDEXED_BYTES + key.len();
-        }
-    }
-
-    /// The dead letter to drop if the group exceeds its bound: the oldest after the protected first ones.
-    fn surplus(&self, name: &LetterGroupKey) -> Option<(u64, Vec<u8>)> {
-        let group = self.groups.get(name)?;
-        let first = DEAD_LETTERS_FIRST.min(self.messages_max / 2);
-        // The first dead letters and the newest one are kept, whatever their size.
-        let is_over = group.letters.len() > self.messages_max
-            || group.bytes > self.bytes_max && first + 1 < group.letters.len();
-        if is_over { group.letters.keys().nth(first).cloned() } else { None }
-    }
-
-    /// Stores a dead letter of `target`, and drops an older one if its group is full. Returns the number in
-    /// the letter's key.
+    /// Stores a dead letter of `target`, and drops older ones if it exceeds a bound. Returns the number in the
+    /// letter's key.
     pub(crate) fn add(
         &mut self,
         target: &Address,
@@ -194,19 +167,20 @@ impl DeadLetters {
         epochs: &mut EpochTracker,
         outputs: &mut OutputQueue,
     ) -> u64 {
-        let group = target.key_group();
-        let number = storage.next_arrival(group);
-        epochs.store_counter(group);
+        let key_group = target.key_group();
+        let number = storage.next_arrival(key_group);
+        epochs.store_counter(key_group);
 
         let name = LetterGroupKey::from_letter(target, dead);
-        self.store(name.clone(), key_of(target, number), dead, storage, epochs);
+        let writer = &mut LetterWriter { storage, epochs };
+        self.store(&name, key_of(target, number), dead, writer);
         if !name.is_quiet() {
             let topic = dead.letter.topic().map(|topic| format!("{topic}: ")).unwrap_or_default();
             let reason = format!("{topic}{}", dead.reason);
             outputs.event(AlarmKind::DeadLetter, EventText::at(&name.of, target, &reason));
         }
 
-        self.drop_surplus(&name, storage, epochs, outputs);
+        self.drop_surplus(&name, writer, outputs);
         number
     }
 
@@ -224,76 +198,26 @@ impl DeadLetters {
         let key = key_of(target, number);
         let Ok(Some(value)) = storage.read(&key) else { return };
         let Some(mut dead) = decode_dead_letter(&value) else { return };
-        self.unindex(&LetterGroupKey::from_letter(target, &dead), dead.at_ms, &key);
+        let writer = &mut LetterWriter { storage, epochs };
+        self.delete(&key, &dead, writer);
 
         dead.kind = kind.as_str().into();
         let name = LetterGroupKey::from_letter(target, &dead);
-        self.store(name.clone(), key, &dead, storage, epochs);
-        self.drop_surplus(&name, storage, epochs, outputs);
-    }
-
-    fn store(
-        &mut self,
-        name: LetterGroupKey,
-        key: Vec<u8>,
-        dead: &DeadLetter,
-        storage: &mut Storage<impl BaseRead>,
-        epochs: &mut EpochTracker,
-    ) {
-        let mut value = Vec::new();
-        encode_dead_letter(dead, &mut value);
-        epochs.add_dirty(key.len() + value.len());
-        self.index(name, dead.at_ms, &key, key.len() + value.len());
-        storage.write(key, Some(value));
-    }
-
-    /// Drops and counts the dead letters by which a group exceeds its bound.
-    fn drop_surplus(
-        &mut self,
-        name: &LetterGroupKey,
-        storage: &mut Storage<impl BaseRead>,
-        epochs: &mut EpochTracker,
-        outputs: &mut OutputQueue,
-    ) {
-        while self.drops(name)
-            && let Some((at_ms, key)) = self.surplus(name)
-        {
-            self.unindex(name, at_ms, &key);
-            let Some(group) = group_of(&key) else { continue };
-
-            let dropped = self.groups.entry(name.clone()).or_default().dropped.entry(group).or_default();
-            *dropped += 1;
-            let mut value = Vec::new();
-            encode_counter(*dropped, &mut value);
-            let counter = Key::Dropped { group, of: &name.of, kind: &name.kind }.to_vec();
-            epochs.add_dirty(key.len() + counter.len() + value.len());
-            storage.write(key, None);
-            storage.write(counter, Some(value));
-
-            if !name.is_quiet() {
-                let text = format!(
-                    "{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`"
-                );
-                outputs.event(AlarmKind::DeadLettersDropped, text);
-            }
-        }
+        self.store(&name, key, &dead, writer);
+        self.drop_surplus(&name, writer, outputs);
     }
 
     /// Deletes a dead letter that the operator has retried or dropped.
     pub(crate) fn remove(
         &mut self,
         now: Instant,
-        key: Vec<u8>,
+        key: &[u8],
         dead: &DeadLetter,
         storage: &mut Storage<impl BaseRead>,
         epochs: &mut EpochTracker,
     ) {
-        if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) {
-            self.unindex(&LetterGroupKey::new(function_type, id, &dead.kind), dead.at_ms, &key);
-        }
         epochs.mark_dirty(now);
-        epochs.add_dirty(key.len());
-        storage.write(key, None);
+        self.delete(key, dead, &mut LetterWriter { storage, epochs });
     }
 
     /// Moves the oldest dead letter of one function type to another type. Returns its size, or `None` if
@@ -306,53 +230,232 @@ impl DeadLetters {
         storage: &mut Storage<impl BaseRead>,
         epochs: &mut EpochTracker,
     ) -> Result<Option<usize>, BaseError> {
-        let first_of =
-            |kind| self.groups.get(&LetterGroupKey::new(from.as_str(), "", kind))?.letters.keys().next();
-        let Some((_, old_key)) = first_of("").or_else(|| first_of(DeadLetterKind::Skipped.as_str())).cloned()
-        else {
-            return Ok(None);
+        let first = ["", DeadLetterKind::Skipped.as_str()].into_iter().find_map(|kind| {
+            let name = LetterGroupKey::new(from.as_str(), "", kind);
+            self.nth_oldest(&name, 0, storage).map(|letter| (name, letter))
+        });
+        let Some((name, letter)) = first else { return Ok(None) };
+        let Some(value) = storage.read(&letter.key)? else {
+            // Damage has destroyed the letter, and left its entry in the index.
+            epochs.mark_dirty(now);
+            self.unindex(&name, &letter, &mut LetterWriter { storage, epochs });
+            return Ok(Some(0));
         };
-        let value = storage.read(&old_key)?.unwrap_or_default();
         let (Some(Key::DeadLetter { id, number, .. }), Some(dead)) =
-            (Key::decode(&old_key), decode_dead_letter(&value))
+            (Key::decode(&letter.key), decode_dead_letter(&value))
         else {
-            return Err(damaged(&old_key));
+            return Err(damaged(&letter.key));
         };
+
         let key = Key::DeadLetter { id, function_type: to.as_str(), number }.to_vec();
         let bytes = key.len() + value.len();
-        self.remove(now, old_key, &dead, storage, epochs);
-        self.index(LetterGroupKey::new(to.as_str(), "", &dead.kind), dead.at_ms, &key, bytes);
-        epochs.add_dirty(bytes);
-        storage.write(key, Some(value));
+        self.remove(now, &letter.key, &dead, storage, epochs);
+        let name = LetterGroupKey::new(to.as_str(), "", &dead.kind);
+        self.store(&name, key, &dead, &mut LetterWriter { storage, epochs });
         Ok(Some(bytes))
     }
 
-    /// Indexes the dead letters of a key group at startup.
+    /// Deletes the stored index of each key group that has no letters left. It has entries only if damage has
+    /// destroyed their letters, which `status` would otherwise count for good.
+    pub(crate) fn forget_lost(
+        &mut self,
+        now: Instant,
+        storage: &mut Storage<impl BaseRead>,
+        epochs: &mut EpochTracker,
+    ) {
+        for key_group in self.index.stored().clone() {
+            let mut is_empty = true;
+            let scanned = storage.scan(&kind_prefix(key_group, KeyKind::DeadLetter), &[], &mut |_, _| {
+                is_empty = false;
+                ControlFlow::Break(())
+            });
+            if scanned.is_ok() && is_empty {
+                epochs.mark_dirty(now);
+                self.groups.values_mut().for_each(|group| group.clear(key_group));
+                self.index.clear_part(key_group, &mut LetterWriter { storage, epochs });
+            }
+        }
+    }
+
+    /// Reads the tallies of a key group at startup, or else its dead letters.
     pub(crate) fn recover(
         &mut self,
         storage: &Storage<impl BaseRead>,
-        group: KeyGroup,
+        key_group: KeyGroup,
     ) -> Result<(), BaseError> {
-        let overlay = storage.overlay();
-        let base = &UncheckedReader(storage.base());
-        overlay.scan(base, &kind_prefix(group, KeyKind::DeadLetter), &[], &mut |key, value| {
-            if let (Some(Key::DeadLetter { id, function_type, .. }), Some(dead)) =
-                (Key::decode(key), decode_dead_letter(value))
-            {
-                let name = LetterGroupKey::new(function_type, id, &dead.kind);
-                self.index(name, dead.at_ms, key, key.len() + value.len());
-            }
-            ControlFlow::Continue(())
-        })?;
-        overlay.scan(base, &kind_prefix(group, KeyKind::Dropped), &[], &mut |key, value| {
+        for (name, tally) in self.index.recover(key_group, storage)? {
+            self.groups.entry(name).or_default().add_tally(key_group, tally);
+            self.bounds.note_stored_index();
+        }
+        if !self.index.stored().contains(&key_group) {
+            scan_unchecked(storage, &kind_prefix(key_group, KeyKind::DeadLetter), &[], &mut |key, value| {
+                if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key)
+                    && let Some(dead) = decode_dead_letter(value)
+                    && let Some(letter) = IndexedLetter::new(key, value.len(), dead.at_ms)
+                {
+                    let name = LetterGroupKey::new(function_type, id, &dead.kind);
+                    self.index.restore(&name, &letter, storage);
+                    self.groups.entry(name).or_default().insert(&letter);
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
+
+        scan_unchecked(storage, &kind_prefix(key_group, KeyKind::Dropped), &[], &mut |key, value| {
             if let (Some(Key::Dropped { of, kind, .. }), Some(dropped)) =
                 (Key::decode(key), decode_counter(value))
             {
                 let name = LetterGroupKey { of: of.to_owned(), kind: kind.to_owned() };
-                self.groups.entry(name).or_default().dropped.insert(group, dropped);
+                self.groups.entry(name).or_default().dropped.insert(key_group, dropped);
             }
             ControlFlow::Continue(())
         })
+    }
+
+    fn ordinary_groups(&self) -> impl Iterator<Item = (&LetterGroupKey, &LetterGroup)> {
+        self.groups.iter().filter(|(name, _)| !name.is_quiet())
+    }
+
+    fn sharing_groups(&self) -> impl Iterator<Item = (&LetterGroupKey, &LetterGroup)> {
+        self.groups.iter().filter(|(name, _)| self.bounds.uses_share(name))
+    }
+
+    /// The used part of the share of storage.
+    fn shared_bytes(&self) -> u64 {
+        self.sharing_groups().map(|(_, group)| group.total().bytes).sum()
+    }
+
+    fn drops(&self, name: &LetterGroupKey) -> bool {
+        self.when_full == DeadLetterOverflowPolicy::Drop || name.is_quiet()
+    }
+
+    fn is_full(&self, name: &LetterGroupKey) -> bool {
+        self.groups.get(name).is_some_and(|group| self.bounds.is_full(name, group, self.shared_bytes()))
+    }
+
+    fn fullness(&self, name: &LetterGroupKey, group: &LetterGroup, shared_bytes: u64) -> Option<FullGroup> {
+        if self.bounds.is_full(name, group, shared_bytes) {
+            return Some(if self.drops(name) { FullGroup::Drops } else { FullGroup::Waits });
+        }
+        let is_filling = self.bounds.uses_share(name) && self.bounds.exceeds_share(2 * shared_bytes);
+        is_filling.then_some(FullGroup::Filling)
+    }
+
+    fn nth_oldest(
+        &mut self,
+        name: &LetterGroupKey,
+        position: usize,
+        storage: &Storage<impl BaseRead>,
+    ) -> Option<IndexedLetter> {
+        self.groups.get_mut(name)?.nth_oldest(position, &GroupReader { name, index: &self.index, storage })
+    }
+
+    fn store(
+        &mut self,
+        name: &LetterGroupKey,
+        key: Vec<u8>,
+        dead: &DeadLetter,
+        writer: &mut LetterWriter<'_, impl BaseRead>,
+    ) {
+        let mut value = Vec::new();
+        encode_dead_letter(dead, &mut value);
+        let Some(letter) = IndexedLetter::new(&key, value.len(), dead.at_ms) else {
+            unreachable!("every caller builds the key of a dead letter")
+        };
+        writer.write(key, Some(value));
+
+        let key_group = letter.place.key_group;
+        let outgrows_memory = self.groups.get(name).is_some_and(|it| self.bounds.outgrows_memory(name, it));
+        if outgrows_memory && !self.index.stored().contains(&key_group) {
+            let tallies = self.groups.iter().map(|(name, group)| (name, group.tally_in(key_group)));
+            self.index.store_part(key_group, tallies.filter(|(_, tally)| tally.letters > 0), writer);
+            self.bounds.note_stored_index();
+        }
+
+        let group = self.groups.entry(name.clone()).or_default();
+        self.bounds.freeze_if_short(group);
+        group.insert(&letter);
+        self.index.insert(name, &letter, group.tally_in(key_group), writer);
+    }
+
+    fn delete(&mut self, key: &[u8], dead: &DeadLetter, writer: &mut LetterWriter<'_, impl BaseRead>) {
+        writer.write(key.to_vec(), None);
+        let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key) else { return };
+        let name = LetterGroupKey::new(function_type, id, &dead.kind);
+        let place = LetterPlace::new(key, dead.at_ms);
+        if let Some(letter) = place.and_then(|place| self.index.find(&name, place, writer.storage)) {
+            self.unindex(&name, &letter, writer);
+        }
+        if let Some(group) = self.groups.get_mut(&name) {
+            group.frozen_bytes = None;
+        }
+    }
+
+    fn unindex(
+        &mut self,
+        name: &LetterGroupKey,
+        letter: &IndexedLetter,
+        writer: &mut LetterWriter<'_, impl BaseRead>,
+    ) {
+        let Some(group) = self.groups.get_mut(name) else { return };
+        let key_group = letter.place.key_group;
+        group.remove(letter);
+        self.index.remove(name, letter, group.tally_in(key_group), writer);
+        if self.groups.values().all(|group| group.tally_in(key_group).letters == 0) {
+            self.index.clear_part(key_group, writer);
+        }
+    }
+
+    /// Drops and counts the dead letters by which a bound is exceeded, now that the group `grown` has grown.
+    fn drop_surplus(
+        &mut self,
+        grown: &LetterGroupKey,
+        writer: &mut LetterWriter<'_, impl BaseRead>,
+        outputs: &mut OutputQueue,
+    ) {
+        for _ in 0..DROPS_AT_ONCE_MAX {
+            let Some(name) = self.group_to_shrink(grown) else { return };
+            let Some(letter) = self.nth_oldest(&name, self.bounds.protected(), writer.storage) else {
+                return;
+            };
+            writer.write(letter.key.clone(), None);
+            self.unindex(&name, &letter, writer);
+
+            let group = letter.place.key_group;
+            let dropped = self.groups.entry(name.clone()).or_default().dropped.entry(group).or_default();
+            *dropped += 1;
+            let mut value = Vec::new();
+            encode_counter(*dropped, &mut value);
+            writer.write(Key::Dropped { group, of: &name.of, kind: &name.kind }.to_vec(), Some(value));
+
+            if !name.is_quiet() {
+                let text = format!(
+                    "{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`"
+                );
+                outputs.event(AlarmKind::DeadLettersDropped, text);
+            }
+        }
+    }
+
+    fn group_to_shrink(&self, grown: &LetterGroupKey) -> Option<LetterGroupKey> {
+        if !self.drops(grown) {
+            return None;
+        }
+        if self.bounds.exceeds_own_bound(grown, self.groups.get(grown)?) {
+            return Some(grown.clone());
+        }
+        if !self.bounds.uses_share(grown) || !self.bounds.exceeds_share(self.shared_bytes()) {
+            return None;
+        }
+        let above_floor = self.sharing_groups().filter(|(_, group)| self.bounds.exceeds_floor(group));
+        above_floor.max_by_key(|(_, group)| group.total().bytes).map(|(name, _)| name.clone())
+    }
+}
+
+impl<B: BaseRead> LetterWriter<'_, B> {
+    fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.epochs.add_dirty(key.len() + value.as_ref().map_or(0, Vec::len));
+        self.storage.write(key, value);
     }
 }
 
@@ -395,5 +498,6 @@ fn newest(storage: &Storage<impl BaseRead>, key: &[u8]) -> Option<NewestDeadLett
     Some(NewestDeadLetter { id: id.to_owned(), topic: letter.topic().map(str::to_owned), reason, at_ms })
 }
 
-/// Approximate bytes of an index entry beyond its key.
-const INDEXED_BYTES: usize = 2 * size_of::<((u64, Vec<u8>), usize)>();
+/// The most dead letters that one new letter displaces. After a bound was lowered, a group therefore shrinks
+/// in steps that fit into an epoch, of about 200 KiB each.
+const DROPS_AT_ONCE_MAX: usize = 1_000;

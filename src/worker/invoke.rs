@@ -31,7 +31,7 @@ use super::operations::{OperationKey, PendingOperation};
 use super::rejected_continuation::without_rejection;
 use super::states::EntriesToDelete;
 use super::tokens::DUE_MS_MAX;
-use super::{InvocationMonitor, SendOutcome, Worker};
+use super::{CONNECTOR_TYPE, InvocationMonitor, SendOutcome, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Invokes an instance with its first message.
@@ -549,11 +549,29 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         &mut self,
         now: Instant,
         target: &Address,
+        letter: Envelope,
+        reason: DeadLetterReason,
+        attempts: u32,
+    ) {
+        // A crash may lose a record with QoS 0 anyway, and it leaves a skipped one in its mailbox.
+        let has_qos_0 = letter.headers.as_ref().is_some_and(|headers| headers.text("qos") == Some("0"));
+        let is_of_function = *target.function_type() != CONNECTOR_TYPE;
+        if !(is_of_function && has_qos_0) && reason.kind != DeadLetterKind::Skipped {
+            self.epochs.mark_dirty(now);
+        }
+        self.dead_letter_deferrably(now, target, letter, reason, attempts);
+    }
+
+    /// Makes a message or record a dead letter, without making the epoch awaited.
+    pub(super) fn dead_letter_deferrably(
+        &mut self,
+        now: Instant,
+        target: &Address,
         mut letter: Envelope,
         reason: DeadLetterReason,
         attempts: u32,
     ) {
-        self.epochs.mark_dirty(now);
+        self.epochs.mark_deferrable(now);
         let DeadLetterReason { kind, text: reason } = reason;
         if self.reject_question(now, target.key_group(), target, &letter, &reason) {
             return;

@@ -294,6 +294,7 @@ pub struct Worker<B, N> {
     set_aside_orders: SetAsideDeadlines,
     /// The dead letters, in bounded groups. A full group may close the intake.
     dead_letters: DeadLetters,
+    letter_commands: admin::LetterCommands,
     /// The calls to functions in other processes. Their messages stay in `instances` until the reply is
     /// applied.
     remote: RemoteCalls,
@@ -374,6 +375,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             open_requests: PendingObjectRequests::default(),
             set_aside_orders: SetAsideDeadlines::default(),
             dead_letters: DeadLetters::new(&config),
+            letter_commands: admin::LetterCommands::default(),
             remote: RemoteCalls::new(config.limits.calls_bytes),
             quick_calls: HashSet::default(),
             too_large: OversizedIds::default(),
@@ -420,6 +422,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.expiry.note_written(1);
         self.account.set_log_full(start.is_log_full);
         self.connectors.set_features(start.features);
+        self.dead_letters.set_support(start.features, false);
 
         let Self { passes, storage, instances, timers, dead_letters, .. } = self;
         let unfinished =
@@ -589,6 +592,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Broadcast::Support(support) => {
                 self.change_sizes(support.sizes);
                 self.connectors.set_features(support.features);
+                self.dead_letters.set_support(support.features, support.is_short_of_room);
             }
             Broadcast::SameModule => self.passes.migrator.on_same_module(now),
             Broadcast::NameChecked(index, check) => {

@@ -181,6 +181,7 @@ impl ReplayedRecords {
             Key::Seen { .. }
             | Key::DeadLetter { .. }
             | Key::Dropped { .. }
+            | Key::LetterIndex { .. }
             | Key::Announced { .. }
             | Key::Listener { .. } => {
                 overlay.replay(bytes, value, true);
@@ -211,7 +212,11 @@ impl ReplayedRecords {
             Key::Mailbox { .. } | Key::Counter { .. } | Key::State { .. } | Key::Announced { .. } => {
                 return Ok(false);
             }
-            Key::Seen { .. } | Key::DeadLetter { .. } | Key::Dropped { .. } | Key::Listener { .. } => {
+            Key::Seen { .. }
+            | Key::DeadLetter { .. }
+            | Key::Dropped { .. }
+            | Key::LetterIndex { .. }
+            | Key::Listener { .. } => {
                 return Ok(false);
             }
             Key::Delayed { .. } if self.expects_short_fold => return Ok(true),

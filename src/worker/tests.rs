@@ -7,6 +7,7 @@ mod bench;
 mod bursts;
 mod catch_up;
 mod damage;
+mod dead_letter_share;
 mod deduplication;
 mod delayed;
 mod downtime;

@@ -33,6 +33,8 @@ pub enum MemberInput {
     Load(ComputeInfo),
     /// The outcome of this board's periodic snapshots.
     Snapshots(SnapshotsInfo),
+    /// Whether this board has little room left on its disk or in its base.
+    ShortOfRoom(bool),
     /// The processes that this board sees refused because they run with a copy of a member's data directory:
     /// that member's id, and the name of the refused process.
     Twins(Vec<(BoardId, String)>),

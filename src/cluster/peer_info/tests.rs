@@ -218,6 +218,7 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
         own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
     }
     let support = |features, memory_mib: u64| ClusterCapabilities {
+        is_short_of_room: false,
         features,
         sizes: SizeLimits::from_memory(memory_mib * MIB),
     };
@@ -228,5 +229,9 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     assert_eq!(found(&[1, 2, 3]), support(DataFeatures::NONE, 0));
     assert_eq!(found(&[1, 4]), support(DataFeatures::before(DataFeature::Parameters), 900));
     assert_eq!(found(&[1, 2, 4]), support(DataFeatures::before(DataFeature::Parameters), 500));
+
+    let short = PeerInfo { is_short_of_room: Some(true), ..PeerInfo::default() }.support();
+    assert!(found(&[1]).common(short).is_short_of_room);
+    assert!(!own.support(&Members::new([1, 9].map(BoardId)), short).is_short_of_room);
     assert_eq!(found(&[1, 5]), unknown);
 }

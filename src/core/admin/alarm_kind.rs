@@ -83,7 +83,6 @@ catalogue! {
         DeadLetter = "dead-letter",
         DeadLettersDropped = "dead-letters-dropped",
         DeadLettersFull = "dead-letters-full",
-        ClientLettersDropped = "client-letters-dropped",
         StateLarge = "state-large",
         ValueTooLarge = "value-too-large",
         MessagesUnbound = "messages_unbound",

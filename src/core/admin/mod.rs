@@ -151,7 +151,7 @@ pub enum AdminRequest {
     RecordSend { topic: String, payload: String },
     /// Lists dead letters in key order.
     DeadLetterList { letters: DeadLetterFilter, after: Option<String>, entries_max: u32 },
-    /// Summarises all dead letters by cause.
+    /// Summarises the newest dead letters by cause.
     DeadLetterGroups,
     /// Counts dead letters.
     DeadLetterCount { letters: DeadLetterFilter },
@@ -251,7 +251,15 @@ pub struct DeadLetterFilter {
     pub reason: Option<String>,
     /// The key of a [`DeadLetterGroup`].
     pub group: Option<String>,
+    /// A random number that joins repeated requests to count, retry or drop into one command. Each gets an
+    /// [`AdminReply::LetterBatch`]. The command selects only letters older than its first request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<u64>,
 }
+
+/// The pause between two requests of a command for dead letters. A worker without room takes one letter for
+/// each request and commits it, so this bounds those commits.
+pub const LETTER_BATCH_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
 impl DeadLetterFilter {
     pub fn from_key(key: impl Into<String>) -> Self {
@@ -307,6 +315,14 @@ pub enum AdminReply {
     DeadLetterGroups {
         #[serde(deserialize_with = "lenient::list")]
         groups: Vec<DeadLetterGroup>,
+    },
+    /// One request's part of a [command](DeadLetterFilter::command).
+    LetterBatch {
+        count: u64,
+        /// Whether the request must be repeated.
+        has_more: bool,
+        /// Why a dead letter cannot be retried.
+        refusal: Option<String>,
     },
     /// One answer for each object that was asked, in any order.
     Objects {

@@ -50,10 +50,12 @@ keywords! {
 }
 
 keywords! {
-    /// What happens when a dead-letter group is full, as set by the module's `whenFull`.
+    /// What happens when a dead-letter group is full, as set by the module's `whenFull`. `Filling` warns that
+    /// the dead letters have used half of their share of storage.
     pub enum FullGroup {
         Drops = "drops",
         Waits = "waits",
+        Filling = "filling",
     }
 }
 

@@ -250,12 +250,23 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
         (AdminReply::Done { count }, AdminReply::Done { count: more }) => {
             AdminReply::Done { count: count + more }
         }
+        (
+            AdminReply::LetterBatch { count, has_more, refusal },
+            AdminReply::LetterBatch { count: other_count, has_more: other_has_more, refusal: other_refusal },
+        ) => AdminReply::LetterBatch {
+            count: count + other_count,
+            has_more: has_more || other_has_more,
+            refusal: refusal.or(other_refusal),
+        },
         // All workers give the same kind of reply to one request, so these arms are only for completeness.
         (one @ (AdminReply::State { .. } | AdminReply::Ids { .. } | AdminReply::DeadLetters { .. }), _) => {
             one
         }
         (one @ (AdminReply::Timers { .. } | AdminReply::DeadLetterGroups { .. }), _) => one,
-        (one @ (AdminReply::Objects { .. } | AdminReply::Done { .. }), _) => one,
+        (
+            one @ (AdminReply::Objects { .. } | AdminReply::Done { .. } | AdminReply::LetterBatch { .. }),
+            _,
+        ) => one,
         // These replies are not joined, so the first worker's counts.
         (
             one @ (AdminReply::Status(_)

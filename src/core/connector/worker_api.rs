@@ -57,11 +57,6 @@ pub trait WorkerApi {
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
     fn event(&mut self, kind: AlarmKind, text: &str);
 
-    /// Reports a record that is refused and leaves no dead letter.
-    fn drop_record(&mut self, kind: AlarmKind, text: &str) {
-        self.event(kind, text);
-    }
-
     /// Counts something that needs no line in the log.
     fn count(&mut self, counter: Counter);
 

@@ -117,13 +117,16 @@ pub const ENDPOINT_HEADERS_MAX: usize = 16;
 pub const HEADER_BYTES_MAX: usize = 4_096;
 /// The most topics of an egress of StateFun's playground kind. Each topic has its own queue.
 pub const PLAYGROUND_TOPICS_MAX: usize = 256;
-/// Dead letters that one worker keeps per group: a function type, or an ingress and a kind of reason. Beyond
-/// this, the first [`DEAD_LETTERS_FIRST`] and the newest stay. It is more than an operator reads, and costs
-/// about 100 KB of memory, and 500 KB of storage at 500 bytes each.
+/// Dead letters that one worker indexes in memory per group: a function type, or an ingress and a kind of
+/// reason. It is more than an operator reads, and costs about 200 KB. A larger group needs a stored index.
 pub const DEAD_LETTERS_MAX: usize = 1_000;
-/// Stored bytes of the dead letters that one worker keeps per function type, or per ingress and kind of
-/// reason. Enforced like [`DEAD_LETTERS_MAX`]. A dead letter counts with at most [`VALUE_BYTES_DEFAULT`], so
-/// that the bound does not depend on the board.
+/// The part of the base that dead letters may fill, and by default the queue of one of the listener's
+/// sessions: 256 MiB of the default base, which is about 800,000 dead letters. The base's pages may be half
+/// empty, and other data needs room too.
+pub const BASE_SHARE_DIVISOR: u64 = 64;
+/// The floor of a group of dead letters: the stored bytes that one worker keeps of it, whatever the other
+/// groups hold. That is about 13,000 letters. A dead letter counts with at most [`VALUE_BYTES_DEFAULT`], so
+/// that the floor does not depend on the board.
 pub const DEAD_LETTER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How many of the oldest dead letters of a function type or ingress are never displaced by newer ones. They
 /// show how the problem began.

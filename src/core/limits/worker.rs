@@ -27,13 +27,15 @@ pub struct WorkerLimits {
     pub channel_bytes: u32,
     /// Messages that may wait in this worker's mailboxes. At this bound the worker stops accepting records.
     pub messages_max: u64,
-    /// Dead letters kept per function type, or per ingress and kind of reason. The module chooses what
-    /// happens at the bound: either the worker keeps the first and the newest and counts the rest, or it
-    /// stops accepting records and keeps retrying the failed messages.
+    /// Dead letters indexed in memory per group: a function type, or an ingress and a kind of reason.
+    /// It bounds the groups that cannot use a stored index.
     pub dead_letters_max: usize,
-    /// Bytes of keys and values of the dead letters per function type, or per ingress and kind of reason,
-    /// with the policy of `dead_letters_max`.
+    /// The floor of a group of dead letters: the bytes of keys and values that it may always have.
     pub dead_letter_bytes_max: usize,
+    /// Bytes of storage that the groups of dead letters share; with 0, none uses a stored index. The module
+    /// chooses what happens at a bound: either the worker keeps the first and the newest letters and counts
+    /// the rest, or it stops accepting records and keeps retrying the failed messages.
+    pub dead_letter_share_bytes: u64,
     /// Bytes of storage for outgoing records that are not delivered yet, shared by all egresses. A worker
     /// whose backlogs are full accepts and invokes nothing.
     pub backlog_bytes_max: u64,

@@ -23,6 +23,7 @@
 //! 14 Dropped         of │ kind                                    drop count of a dead-letter group
 //! 15 Announced       id │ topic                                   a topic's Home Assistant announcement
 //! 16 to 20           the listener's sessions, queues and retained values; all in group 0
+//! 21 LetterIndex     see the worker's index of dead letters
 //! ```
 //! `id`, `type`, `name`, `of` and `kind` are a length byte and that many bytes. Scope and subkey are
 //! the rest of the key. `direction` is a u8, and all other fields are u64 BE; `topic` is the XXH3-64 of a
@@ -56,11 +57,12 @@ pub enum KeyKind {
     Held = 18,
     Queued = 19,
     Retained = 20,
+    LetterIndex = 21,
 }
 
 impl KeyKind {
     /// Every kind, in key order.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Session,
         Self::Progress,
         Self::Counter,
@@ -80,6 +82,7 @@ impl KeyKind {
         Self::Held,
         Self::Queued,
         Self::Retained,
+        Self::LetterIndex,
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {
@@ -106,6 +109,8 @@ pub enum Key<'a> {
     Announced { id: &'a str, topic: u64 },
     // A key of the MQTT listener. Only the listener knows the layout of `rest`.
     Listener { kind: KeyKind, rest: &'a [u8] },
+    // A key of the index of dead letters. Only that index knows the layout of `rest`.
+    LetterIndex { group: KeyGroup, rest: &'a [u8] },
 }
 
 /// Which way a connector's records, or an MQTT session's QoS handshakes, go.
@@ -204,6 +209,10 @@ impl<'a> Key<'a> {
                 head(out, KeyGroup::FIRST, kind);
                 out.extend_from_slice(rest);
             }
+            Key::LetterIndex { group, rest } => {
+                head(out, group, KeyKind::LetterIndex);
+                out.extend_from_slice(rest);
+            }
         }
 
         assert!(out.len() - start <= crate::limits::BASE_KEY_BYTES_MAX, "a key longer than the base takes");
@@ -262,6 +271,7 @@ impl<'a> Key<'a> {
             KeyKind::Client | KeyKind::Filter | KeyKind::Held | KeyKind::Queued | KeyKind::Retained => {
                 Key::Listener { kind, rest: rest.take_all() }
             }
+            KeyKind::LetterIndex => Key::LetterIndex { group, rest: rest.take_all() },
         };
 
         (rest.0.is_empty() && key.group() == group).then_some(key)
@@ -332,7 +342,10 @@ impl<'a> Key<'a> {
 
     pub fn group(&self) -> KeyGroup {
         match *self {
-            Key::Counter { group } | Key::Unsent { group, .. } | Key::Dropped { group, .. } => group,
+            Key::Counter { group }
+            | Key::Unsent { group, .. }
+            | Key::Dropped { group, .. }
+            | Key::LetterIndex { group, .. } => group,
             Key::Listener { .. } => KeyGroup::FIRST,
             Key::Session { id }
             | Key::Progress { id, .. }
@@ -363,6 +376,7 @@ pub fn describe(bytes: &[u8]) -> String {
         Key::Listener { kind: KeyKind::Retained, .. } => "a retained value",
         Key::Listener { .. } => "a part of a session",
         Key::Counter { .. } | Key::Dropped { .. } => "a counter",
+        Key::LetterIndex { .. } => "a part of the index of dead letters",
         Key::Session { .. }
         | Key::Progress { .. }
         | Key::Accepted { .. }

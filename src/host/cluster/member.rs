@@ -288,6 +288,9 @@ impl MemberThread {
         match order {
             MemberCommand::Member(input) => {
                 self.is_stopping |= matches!(input, MemberInput::End);
+                if matches!(input, MemberInput::ShortOfRoom(_)) {
+                    self.summarise_soon();
+                }
                 self.handle(input);
             }
             MemberCommand::Copier(CopyOutput::Send { board, bytes }) => {

@@ -59,6 +59,7 @@ use crate::connections::relay_probe::{RelayActivity, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::admin;
 use crate::programs::ProgramRunner;
+use crate::room::RoomWatch;
 use crate::{clock_file, compute, sensors};
 
 /// The cluster options of this board.
@@ -184,6 +185,9 @@ impl BoardContext {
         let programs = ProgramRunner::start_for_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
+        let room = RoomWatch { data: data.clone(), base: reader.clone(), base_bytes: map_bytes as u64 };
+        let member = Arc::clone(&commands);
+        room.start(&executor, move |is_short| member.input(MemberInput::ShortOfRoom(is_short)));
         let relay = RelayState::new(Arc::clone(main));
         let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
         let board = Self {

@@ -71,6 +71,7 @@ use crate::operator::metrics::MetricsPort;
 use crate::operator::ready::{StartProgress, StartStep};
 use crate::operator::{admin, metrics, reports};
 use crate::programs::ProgramRunner;
+use crate::room::RoomWatch;
 
 /// The time that sessions get to end cleanly after SIGTERM. More lets more handshakes finish, but delays a
 /// shutdown.
@@ -79,6 +80,8 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
 
 pub struct ShellConfig {
+    /// `None` in a cluster, whose boards gossip whether they are short of room.
+    pub room: Option<RoomWatch>,
     /// The worker that owns each connector.
     pub connector_workers: Vec<WorkerIndex>,
     pub application: Arc<Application>,
@@ -327,6 +330,14 @@ impl Shell {
             metrics::publish(application, data, self.config.boot, &executor, inbox)
                 .map_err(RunError::Part)?;
             reports::start(application, data, &executor, inbox);
+            if let Some(room) = self.config.room.take() {
+                let main = Arc::clone(inbox);
+                let own = ClusterCapabilities::newest(self.config.sizes);
+                room.start(&executor, move |is_short_of_room| {
+                    let support = Broadcast::Support(ClusterCapabilities { is_short_of_room, ..own });
+                    main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(support)));
+                });
+            }
 
             self.drivers.iter_mut().try_for_each(|driver| driver.start()).map_err(RunError::Part)?;
             if let Some(address) = self.config.page {

@@ -63,6 +63,8 @@ use crate::event::{Inboxes, ShellEvent};
 use crate::operator::admin;
 use crate::operator::metrics::MetricsPort;
 use crate::ram;
+use crate::room::RoomWatch;
+use fogfun_worker::io::Broadcast;
 
 pub struct StartOptions {
     pub application: Arc<Application>,
@@ -391,7 +393,14 @@ impl EarlyServices {
         let support =
             member.as_ref().map_or(ClusterCapabilities::newest(board.sizes()), |joined| joined.support);
 
+        if support.is_short_of_room {
+            inboxes.main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Support(support))));
+        }
+        let room =
+            RoomWatch { data: data.clone(), base: reader.clone(), base_bytes: board.mapped_base_bytes() };
+
         let config = ShellConfig {
+            room: member.is_none().then_some(room),
             connector_workers,
             sizes: board.sizes(),
             application: Arc::clone(&application),

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_core::limits::BASE_SHARE_DIVISOR;
 use fogfun_mqtt::config::Role;
 use fogfun_mqtt::listener::{
     AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, SiteUsersDeclaration, TlsConfig,
 };
 
-use super::{DeadLetterOverflowPolicy, Specification, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
+use super::{Specification, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
 use crate::board::BoardProfile;
 use crate::error::ErrorCollector;
 use crate::fields::{self, MappingReader};
@@ -239,11 +240,7 @@ impl Specification {
             self.listener = Some(DeclaredSettings::new(ListenerConfig::default(), &spec, Vec::new()));
         }
 
-        let Some(listener) = &mut self.listener else { return };
-        Arc::make_mut(&mut listener.config)
-            .dead_letters_max
-            .take_if(|_| self.when_full == DeadLetterOverflowPolicy::Wait);
-
+        let Some(listener) = &self.listener else { return };
         let ports = listener.ports();
         if let Some((http, address)) = self.declared_ports().find(|(_, at)| ports.contains(&at.port())) {
             let message = format!("`{}` and the listener have the same port {}", http.name(), address.port());
@@ -257,6 +254,7 @@ impl Specification {
         let Some(listener) = &mut self.listener else { return };
         let place = listener.place(&["packetBytesMax"]);
         let has_own_limit = listener.explicit("connectionsMax").is_some();
+        let has_queue_limit = listener.explicit("queueBytesMax").is_some();
         let config = Arc::make_mut(&mut listener.config);
         let accounts = board.worker_account_bytes() * u64::from(board.workers);
         config.memory_bytes = usize::try_from(accounts / 4).unwrap_or(usize::MAX);
@@ -264,6 +262,10 @@ impl Specification {
             config.connections_max = config.connections_of_hub();
         }
         config.stored_bytes_max = board.mapped_base_bytes() / 4;
+        if !has_queue_limit {
+            config.queue_bytes_max =
+                config.queue_bytes_max.max(board.mapped_base_bytes() / BASE_SHARE_DIVISOR);
+        }
         config.receive_maximum = board.receive_maximum;
         // Memory must fit four packets: one in the read buffer, one in its record, and two in a queue.
         let bytes_max = PACKET_BYTES_DEFAULT.max(config.memory_bytes / 4);

@@ -91,7 +91,7 @@ fn read_session(
         }
     }
     let topics = topics.iter().filter_map(|node| topic(node, errors)).collect();
-    let queue_bytes_max = queue_bytes_max(&mut fields, errors).unwrap_or(listener.queue_bytes_max);
+    let queue_bytes_max = queue_bytes_max(&mut fields, errors);
     // QoS 0 is not allowed, because no record would be queued for an offline client.
     let levels = [("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
     let qos_max = fields.one_of("qos", &levels, errors).unwrap_or(Qos::ExactlyOnce);

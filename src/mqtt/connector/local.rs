@@ -9,7 +9,6 @@
 //!
 //! A shared outbox passes on its results at once, because its egresses would overtake them with newer ones.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
@@ -32,14 +31,13 @@ use super::records::{accept_again, accept_posted, take_posted};
 use crate::client::session::RecoveredSession;
 use crate::config::{Role, SessionConfig};
 use crate::format::outbox_of;
+use crate::listener::NAME;
 use crate::listener::record::{ForwardReason, POSTED_TYPES, Record};
-use crate::listener::{ListenerConfig, NAME};
 use crate::publish::OutboxRecord;
 
 pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'_>) -> Box<dyn Connector> {
     let ConnectorStart { stored, first_waiting, identity, module, .. } = connector_start;
     let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
-    let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
 
     let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
     let recovered = RecoveredSession::from_entries(stored);
@@ -71,8 +69,6 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
         has_left: false,
         is_closed: false,
         is_told_closed: false,
-        letters: Vec::new(),
-        letters_max: listener.and_then(|listener| listener.dead_letters_max),
         received: 0,
         unpublished: 0,
         of_other_kind,
@@ -119,9 +115,6 @@ struct ConnectorAtListener {
     is_closed: bool,
     /// Whether the listener was last told that this ingress's worker accepts no records.
     is_told_closed: bool,
-    /// How many dead letters each client has caused, by the hash of its client id.
-    letters: Vec<(u64, u32)>,
-    letters_max: Option<u32>,
     /// How many records this ingress has received. The worker's count does not serve for `status`, because it
     /// counts a record once for each of the ingress's topics that match it.
     received: u64,
@@ -253,9 +246,7 @@ impl Connector for ConnectorAtListener {
         if !POSTED_TYPES.contains(&posted.value.typename.as_str()) {
             return take_posted(&self.config, posted, post, worker);
         }
-        let Self { config, letters, letters_max, .. } = self;
-        let mut may_dead_letter = |origin: u64| letters_max.is_none_or(|max| count(letters, origin) <= max);
-        accept_posted(config, posted, &mut may_dead_letter, worker);
+        accept_posted(&self.config, posted, worker);
     }
 
     fn accept_again(&mut self, undecoded: &Envelope, worker: &mut dyn WorkerApi) {
@@ -350,20 +341,8 @@ impl ConnectorAtListener {
     }
 }
 
-/// Counts a dead letter of a client, and returns how many it has caused.
-fn count(letters: &mut Vec<(u64, u32)>, origin: u64) -> u32 {
-    let before = letters.iter().position(|(other, _)| *other == origin).map(|at| letters.remove(at).1);
-    if letters.len() >= CLIENTS_COUNTED_MAX {
-        letters.remove(0);
-    }
-    letters.push((origin, before.unwrap_or(0).saturating_add(1)));
-    letters[letters.len() - 1].1
-}
-
 /// How long subscribers may take to follow the node from a broker to the listener.
 const HELD_MAX: Duration = Duration::from_secs(300);
 /// Stands in for the broker session's generation in the hashes of Home Assistant announcements. No broker
 /// session has the number 0, so each topic is announced again after a move between a broker and the listener.
 const INCARNATION: u64 = 0;
-/// Dead letters are counted for at most this many clients, those that caused one most recently. Costs 16 KiB.
-const CLIENTS_COUNTED_MAX: usize = 1_024;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind};
+use fogfun_core::admin::{Counter, DeadLetterKind};
 use fogfun_core::connector::{
     DeadLetterReason, DecodedRecord, RefusedTopic, UNDECODED_TYPENAME, UndecodableReason, WorkerApi,
 };
@@ -63,14 +63,8 @@ pub fn accept_again(config: &SessionConfig, undecoded: &Envelope, worker: &mut d
     worker.accept(decoded, &|| envelope_of(&publish, Some(name)));
 }
 
-/// Routes a client's record from the listener. Before an invalid record becomes a dead letter,
-/// `may_dead_letter` is called with the hash of the client's id; if it returns false, the record is dropped.
-pub(super) fn accept_posted(
-    config: &SessionConfig,
-    posted: &Envelope,
-    may_dead_letter: &mut dyn FnMut(u64) -> bool,
-    worker: &mut dyn WorkerApi,
-) {
+/// Routes a client's record from the listener.
+pub(super) fn accept_posted(config: &SessionConfig, posted: &Envelope, worker: &mut dyn WorkerApi) {
     let Some((record, purpose)) = Record::from_message(posted) else {
         unreachable!("the caller checked that the message holds a posted record")
     };
@@ -79,18 +73,6 @@ pub(super) fn accept_posted(
     let qos_max = routes::matching(config.subscriptions(), fields.topic).map(|topic| topic.qos).max();
     publish.qos = qos_max.map_or(publish.qos, |qos| qos.min(publish.qos));
 
-    let mut may_keep = |worker: &mut dyn WorkerApi| {
-        let is_allowed = fields.origin.is_none_or(&mut *may_dead_letter);
-        if !is_allowed {
-            let topic = fields.topic.escape_debug();
-            worker.drop_record(
-                AlarmKind::ClientLettersDropped,
-                &format!("dropped an invalid record on `{topic}`: its client sent too many of them"),
-            );
-        }
-        is_allowed
-    };
-
     if fields.packet_bytes() <= (config.packet_bytes_max as usize) {
         decode_each(config, &publish, 0, &mut |mut decoded, route| {
             if let (Some(true), Ok(DecodedRecord { headers: Some(headers), .. })) =
@@ -98,11 +80,9 @@ pub(super) fn accept_posted(
             {
                 Arc::make_mut(headers).push(OF_SITE, b"true".as_slice());
             }
-            if !matches!(decoded, Err(UndecodableReason::Invalid(_))) || may_keep(worker) {
-                accept_decoded(decoded, &publish, route, worker);
-            }
+            accept_decoded(decoded, &publish, route, worker);
         });
-    } else if may_keep(worker) {
+    } else {
         dead_letter_oversized(config, &publish, fields.packet_bytes(), worker);
     }
 }
@@ -141,9 +121,7 @@ pub(super) fn take_posted(
         Some(SessionMessage::Refused { record, reason, scope }) => {
             dead_letter_refused(record, &reason, scope, worker)
         }
-        None if Record::from_message(posted).is_some() => {
-            accept_posted(config, posted, &mut |_| true, worker)
-        }
+        None if Record::from_message(posted).is_some() => accept_posted(config, posted, worker),
         Some(SessionMessage::Result(_)) | None => {
             worker.dead_letter(
                 posted.clone(),

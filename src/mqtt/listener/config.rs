@@ -46,9 +46,6 @@ pub struct ListenerConfig {
     pub memory_bytes: usize,
     /// Bytes of storage for all queues together. Retained values have a separate limit of the same size.
     pub stored_bytes_max: u64,
-    /// The dead letters that one client may cause in one ingress since the node started; `None` for any
-    /// number.
-    pub dead_letters_max: Option<u32>,
 }
 
 /// The port at which clients speak TLS.
@@ -178,7 +175,6 @@ impl Default for ListenerConfig {
             receive_maximum: 1_000,
             memory_bytes: 13 * 1024 * 1024,
             stored_bytes_max: 4 << 30,
-            dead_letters_max: Some(100),
         }
     }
 }

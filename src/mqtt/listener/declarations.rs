@@ -17,7 +17,8 @@ pub struct DeclaredSession {
     pub topics: Vec<String>,
     /// The highest QoS with which the client gets a record: 1 or 2.
     pub qos_max: Qos,
-    pub queue_bytes_max: u64,
+    /// `None` if the listener's limit applies.
+    pub queue_bytes_max: Option<u64>,
     /// Whether the session belongs to a site, and was generated from the templates under `sites`.
     pub is_site: bool,
 }

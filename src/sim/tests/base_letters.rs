@@ -39,6 +39,7 @@ fn worker(base: &SimBase) -> Worker<SimBase, NoMonitor> {
             messages_max: 1000,
             dead_letters_max: 10_000,
             dead_letter_bytes_max: 16 * 1024 * 1024,
+            dead_letter_share_bytes: 0,
             backlog_bytes_max: 16 * 1024 * 1024,
             attempts_max: 3,
             backoff_min: Duration::from_millis(1),

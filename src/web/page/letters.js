@@ -11,6 +11,8 @@ const LETTERS_MAX = 100;
 let groups = null;
 /** How many dead letters the node has dropped to make room. */
 let dropped = 0;
+/** How many dead letters the node keeps beyond the newest ones, which it groups. */
+let older = 0;
 /** The node's warning if damage keeps it from reading all dead letters. */
 let lacks;
 /** The newest dead letters of each expanded group, by key. They are not refreshed while the user reads. */
@@ -24,11 +26,11 @@ export default {
     name: "Dead letters",
     command: () => "fogfun dlq list",
     async ask(_page, signal) {
-        ({ groups, dropped, lacks } = await get("dead-letters", null, signal));
+        ({ groups, dropped, older = 0, lacks } = await get("dead-letters", null, signal));
     },
     show(page) {
         if (!groups) return h("h1", "Dead letters");
-        const count = groups.reduce((sum, group) => sum + group.count, 0);
+        const count = groups.reduce((sum, group) => sum + group.count, older);
         const different = new Set(groups.map((group) => group.reason)).size;
         const reasons = different > 1 && `, for ${few(different, "reason")}`;
         return [
@@ -40,6 +42,7 @@ export default {
             h("div", { role: "status", key: "said" }, said && h("p.said", { tabindex: -1 }, said())),
             h("section", groups.slice(0, GROUPS_MAX).map((group) => show(group, page))),
             groups.length > GROUPS_MAX && h("p.small.soft", `and ${number(groups.length - GROUPS_MAX)} more reasons with fewer messages`),
+            older > 0 && h("p.small.soft", `The groups leave out ${many(older, "older message")}. Their buttons also apply to older messages with the same reason.`),
             dropped > 0 && h("p.small.soft", `${many(dropped, "older message was", "older messages were")} dropped to make room for newer ones.`),
         ];
     },
@@ -86,7 +89,7 @@ function sure(group, page) {
         page.draw();
     };
     return h("div.row", { key: "sure" },
-        h("span", `Drop ${group.count === 1 ? "it" : `all ${number(group.count)}`} permanently?`),
+        h("span", `Drop ${group.count === 1 ? "it" : `all ${number(group.count)}`}${older > 0 ? ", and all older ones with this reason," : ""} permanently?`),
         h("button.main.drop", { onclick: () => act("drop", { group: group.key }, group, page) }, "Drop"),
         h("button", { onclick: keep }, "Keep"));
 }

@@ -251,7 +251,6 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             }
         }
 
-        let letters = dead_letters.by_address();
         let entry = |(cursor, found): (Vec<u8>, VisitedId)| {
             let (function_type, id) = address_before(&cursor)?;
             let address = address_of(function_type, id)?;
@@ -261,7 +260,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
                 function_type: function_type.to_owned(),
                 id: id.to_owned(),
                 last_at_ms: instance.and_then(|instance| journal.last_call_ms(instance.hash)),
-                trouble: super::show::trouble(instance, letters.get(&(function_type, id)).copied()),
+                trouble: super::show::trouble(instance, dead_letters.count_at(&address, self.storage)),
                 states: found.states,
             })
         };

@@ -14,8 +14,9 @@ use std::ops::ControlFlow;
 use fogfun_core::admin::{
     AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup, DeadLetterKind,
 };
-use fogfun_core::state::base::{BaseError, BaseRead};
-use fogfun_core::state::key::{Key, KeyKind, group_of, kind_prefix};
+use fogfun_core::limits::ID_BYTES_MAX;
+use fogfun_core::state::base::{BaseError, BaseRead, EntryVisitor};
+use fogfun_core::state::key::{Key, KeyKind, group_of, id_prefix, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
@@ -25,6 +26,7 @@ use super::decode_hex;
 use super::show::short;
 use crate::CONNECTOR_TYPE;
 use crate::damage::unless_damaged;
+use crate::dead_letters::DeadLetters;
 use crate::storage::Storage;
 use crate::task_error::TaskError;
 
@@ -44,7 +46,12 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
     ) -> Result<AdminReply, TaskError> {
         let mut found = Vec::<DeadLetterEntry>::new();
         let mut is_cut = false;
-        self.visit(letters, SelectionPurpose::Show, after, &mut |key, address, dead| {
+        let wanted = ParsedLetterFilter::parse(letters)?;
+        self.scan(&wanted, after, &mut |key, value| {
+            let Some((address, dead)) = wanted.select(self.application, key, value, SelectionPurpose::Show)
+            else {
+                return ControlFlow::Continue(());
+            };
             is_cut = found.len() >= entries_max;
             if is_cut {
                 return ControlFlow::Break(());
@@ -56,31 +63,39 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         Ok(AdminReply::DeadLetters { letters: found, next })
     }
 
-    /// The keys of the matching dead letters, in key order, which for each address is the order of failure.
-    pub(super) fn find(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, TaskError> {
-        let mut found = Vec::new();
-        self.visit(letters, SelectionPurpose::Change, &[], &mut |key, _, _| {
-            found.push(key.to_vec());
-            ControlFlow::Continue(())
+    /// Reads up to `count_max` dead letters after `after` in key order, and returns those that match.
+    pub(super) fn find(
+        &self,
+        letters: &DeadLetterFilter,
+        after: &[u8],
+        count_max: usize,
+    ) -> Result<LetterPage, TaskError> {
+        let wanted = ParsedLetterFilter::parse(letters)?;
+        let mut page = LetterPage::default();
+        let mut read = 0;
+        self.scan(&wanted, after, &mut |key, value| {
+            if wanted.select(self.application, key, value, SelectionPurpose::Change).is_some() {
+                page.keys.push(key.to_vec());
+            }
+            read += 1;
+            if read < count_max {
+                return ControlFlow::Continue(());
+            }
+            page.next = Some(key.to_vec());
+            ControlFlow::Break(())
         })?;
-        Ok(found)
+        Ok(page)
     }
 
-    /// The keys of the dead letters to retry, in the order of [`find`](Self::find).
-    pub(super) fn find_for_retry(&self, letters: &DeadLetterFilter) -> Result<Vec<Vec<u8>>, TaskError> {
-        if letters.reason.as_deref() == Some(DeadLetterKind::ReusedQuiet.as_str()) {
-            return Err(TaskError::refused(
-                "these records are probably repeats, which would count twice. To retry one that is not, pass \
-                 only its key from `fogfun dlq list --reason reused-quiet`",
-            ));
-        }
-        self.find(letters)
-    }
+    /// Groups the newest dead letters of each function, ingress and egress by their cause.
+    pub(super) fn group(&self, dead_letters: &DeadLetters) -> Result<AdminReply, TaskError> {
+        let mut keys = dead_letters.newest_keys(GROUPED_MAX, self.storage);
+        keys.sort_unstable();
 
-    pub(super) fn group(&self) -> Result<AdminReply, TaskError> {
         let mut groups = BTreeMap::<u64, DeadLetterGroup>::new();
-        let all = DeadLetterFilter::default();
-        self.visit(&all, SelectionPurpose::Show, &[], &mut |_, [function_type, id], dead| {
+        for key in keys {
+            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
+            let Some(dead) = unless_damaged(self.read(&key))?.flatten() else { continue };
             let number = cause_of(self.application, function_type, id, &dead);
             let topic = dead.letter.topic();
             let letter = DeadLetterGroup {
@@ -100,34 +115,22 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
                 Some(group) => group.add(letter),
                 None => drop(groups.insert(number, letter)),
             }
-            ControlFlow::Continue(())
-        })?;
+        }
         Ok(AdminReply::DeadLetterGroups { groups: groups.into_values().collect() })
     }
 
-    /// Visits the matching dead letters after `after` in key order, in this worker's key groups only.
-    /// `visit` gets the key, the function type and id in it, and the dead letter.
-    fn visit(
+    /// Visits, in key order, this worker's dead letters after `after` whose keys may match.
+    fn scan(
         &self,
-        letters: &DeadLetterFilter,
-        purpose: SelectionPurpose,
+        wanted: &ParsedLetterFilter<'_>,
         after: &[u8],
-        visit: &mut dyn FnMut(&[u8], [&str; 2], DeadLetter) -> ControlFlow<()>,
+        visit: &mut EntryVisitor<'_>,
     ) -> Result<(), TaskError> {
-        let wanted = ParsedLetterFilter::parse(letters)?;
         let mut flow = ControlFlow::Continue(());
         for group in self.storage.groups(after).filter(|group| wanted.group.is_none_or(|only| only == *group))
         {
-            let prefix = kind_prefix(group, KeyKind::DeadLetter);
-            let scanned = self.storage.scan(&prefix, after, &mut |key, value| {
-                if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(key)
-                    && wanted.has_key(key, function_type, id)
-                    && let Some(dead) = decode_dead_letter(value)
-                    && wanted.is_narrow_enough(&dead.kind, purpose)
-                    && wanted.has_cause(self.application, function_type, id, &dead)
-                {
-                    flow = visit(key, [function_type, id], dead);
-                }
+            let scanned = self.storage.scan(&wanted.prefix(group), after, &mut |key, value| {
+                flow = visit(key, value);
                 flow
             });
             unless_damaged(scanned)?;
@@ -142,6 +145,13 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         let value = self.storage.read(key)?;
         Ok(value.and_then(|value| decode_dead_letter(&value)))
     }
+}
+
+#[derive(Default)]
+pub(super) struct LetterPage {
+    pub(super) keys: Vec<Vec<u8>>,
+    /// The key after which the next page begins; `None` after the last page.
+    pub(super) next: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -164,7 +174,7 @@ struct ParsedLetterFilter<'a> {
 
 impl<'a> ParsedLetterFilter<'a> {
     fn parse(letters: &'a DeadLetterFilter) -> Result<Self, TaskError> {
-        let DeadLetterFilter { key, function_type, id, reason, group: letter_group } = letters;
+        let DeadLetterFilter { key, function_type, id, reason, group: letter_group, command: _ } = letters;
         let mut function_type = function_type.as_deref();
         let mut id = id.as_deref();
         let mut exact = None;
@@ -183,6 +193,34 @@ impl<'a> ParsedLetterFilter<'a> {
         };
         let letter_group = letter_group.as_deref().map(number).transpose()?;
         Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
+    }
+
+    /// The longest prefix of the matching keys in a key group.
+    fn prefix(&self, group: KeyGroup) -> Vec<u8> {
+        let of_kind = kind_prefix(group, KeyKind::DeadLetter);
+        match (&self.key, self.id) {
+            (Some(key), _) if key.starts_with(&of_kind) => key.clone(),
+            (None, Some(id)) if id.len() <= ID_BYTES_MAX => id_prefix(KeyKind::DeadLetter, id, None),
+            _ => of_kind.to_vec(),
+        }
+    }
+
+    /// Decodes a stored dead letter if it matches, and returns it with its function type and id.
+    fn select<'k>(
+        &self,
+        application: &dyn Wiring,
+        key: &'k [u8],
+        value: &[u8],
+        purpose: SelectionPurpose,
+    ) -> Option<([&'k str; 2], DeadLetter)> {
+        let Key::DeadLetter { id, function_type, .. } = Key::decode(key)? else { return None };
+        if !self.has_key(key, function_type, id) {
+            return None;
+        }
+        let dead = decode_dead_letter(value)?;
+        let is_selected = self.is_narrow_enough(&dead.kind, purpose)
+            && self.has_cause(application, function_type, id, &dead);
+        is_selected.then_some(([function_type, id], dead))
     }
 
     fn has_key(&self, bytes: &[u8], function_type: &str, id: &str) -> bool {
@@ -268,5 +306,8 @@ fn common_reason(reason: &str, id: &str) -> String {
     common
 }
 
+/// The newest letters of each group in storage that are grouped by their cause. That suffices to show the
+/// causes, and takes the same short time however many letters there are.
+const GROUPED_MAX: usize = 1_000;
 /// A shorter id is not stripped from a dead letter's reason, because it could be part of a word by chance.
 const ID_IN_TEXT_BYTES_MIN: usize = 3;

@@ -11,7 +11,6 @@ use fogfun_core::state::key::address_of;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::REPLAYED;
-use crate::dead_letters::DeadLetters;
 use crate::delayed::{DelayedMessage, TimerKey, Timers};
 use crate::instances::{Instance, Instances, SchedulingState};
 use crate::journal_buffer::JournalBuffer;
@@ -24,16 +23,15 @@ const NEXT_TIMERS: usize = 3;
 const TIMERS_LOOKED_AT_MAX: Limit<usize> = Limit { real: 2_000, tiny: 10 };
 
 /// Fills in `calls`, the reply to `why`, with an address's current situation, such as its waiting messages.
+/// `letters` is the number of its dead letters.
 pub(super) fn why(
     calls: IdCalls,
     address: &Address,
     journal: &JournalBuffer,
     instances: &Instances,
-    dead_letters: &DeadLetters,
+    letters: Option<u64>,
 ) -> IdCalls {
     let instance = instances.get(address);
-    let letters = dead_letters.by_address();
-    let letters = letters.get(&(address.function_type().as_str(), address.id())).copied();
     let waiting = instance.into_iter().flat_map(|Instance { mailbox, .. }| {
         mailbox.in_memory().filter(|waiting| !mailbox.is_cancelled(waiting.arrival))
     });

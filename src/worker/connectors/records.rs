@@ -238,13 +238,6 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self.worker.outputs.event(kind, text);
     }
 
-    fn drop_record(&mut self, kind: AlarmKind, text: &str) {
-        self.event(kind, text);
-        let outcomes = &mut self.worker.connectors.slots[self.index].outcomes;
-        outcomes.count(self.now, 1);
-        outcomes.refuse(self.now, 1, text);
-    }
-
     fn count(&mut self, counter: Counter) {
         self.worker.outputs.count(counter);
     }
@@ -552,7 +545,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if self.journal.needs_entry(now) {
             self.note_refusal(now, index, &undecoded, refusal, &reason.text);
         }
-        self.dead_letter_for(now, index, undecoded, reason);
+        let slot = &mut self.connectors.slots[index];
+        slot.outcomes.refuse(now, 1, &reason.text);
+        let ingress = slot.home().address.clone();
+        // If the record's sender waits for an acknowledgement, `accept` has made the epoch awaited.
+        self.dead_letter_deferrably(now, &ingress, undecoded, reason, 1);
     }
 
     /// Retries a dead letter of an ingress or egress. A record that has reused a message id counts as new.

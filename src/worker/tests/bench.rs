@@ -106,6 +106,7 @@ pub(super) fn limits() -> WorkerLimits {
         messages_max: 100_000,
         dead_letters_max: 10_000,
         dead_letter_bytes_max: 16 * 1024 * 1024,
+        dead_letter_share_bytes: 0,
         backlog_bytes_max: 16 * 1024 * 1024,
         attempts_max: 3,
         backoff_min: Duration::from_millis(100),
@@ -405,7 +406,7 @@ impl Bench {
     }
 
     pub(super) fn tell_features(&mut self, worker: usize, features: DataFeatures) {
-        let support = ClusterCapabilities { features, sizes: self.limits.sizes };
+        let support = ClusterCapabilities { features, ..ClusterCapabilities::newest(self.limits.sizes) };
         self.tell(worker, WorkerInput::Broadcast(Broadcast::Support(support)));
     }
 

@@ -5,12 +5,12 @@ import random
 import resource
 import sys
 
-from counting import Books, Counting
+from counting import LOOPBACK, Books, Counting
 from device import Device
 from processes import Bed, claim, until_async
 
 DEVICES = 1_000
-# The defaults of `memory_bytes` and `queueBytesMax`.
+# The default of `memory_bytes`, and the least default of `queueBytesMax`.
 MEMORY_BYTES, QUEUE_BYTES = 64 << 20, 16 << 20
 # Records that a device may have without their results.
 UNDER_WAY_MAX = 5
@@ -139,6 +139,6 @@ with Bed() as bed:
     # The first node inherits Debian's usual limit of open files, which is too low, and must raise it.
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1_024, files_max))
-    node = Counting(bed, sys.argv[1])
+    node = Counting(bed, sys.argv[1], keys=f"{LOOPBACK}, queueBytesMax: {QUEUE_BYTES}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (2 * DEVICES, files_max))
     asyncio.run(main(node, int(sys.argv[2])))

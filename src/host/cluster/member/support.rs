@@ -28,7 +28,10 @@ impl StoredCapabilities {
             count => count.parse().map_or(DataFeatures::NONE, DataFeatures),
         };
         let sizes = SizeLimits::from_memory(read(MEMORY_FILE).parse().unwrap_or(0));
-        Self { support: ClusterCapabilities { features, sizes }, data: data.to_owned() }
+        Self {
+            support: ClusterCapabilities { features, sizes, is_short_of_room: false },
+            data: data.to_owned(),
+        }
     }
 
     pub(super) fn get(&self) -> ClusterCapabilities {
@@ -48,7 +51,7 @@ impl StoredCapabilities {
     }
 }
 
-fn save(data: &Path, ClusterCapabilities { features, sizes }: ClusterCapabilities) {
+fn save(data: &Path, ClusterCapabilities { features, sizes, .. }: ClusterCapabilities) {
     exclusion_markers::note(&data.join(FEATURES_FILE), &features.0.to_string());
     exclusion_markers::note(&data.join(MEMORY_FILE), &sizes.memory_bytes().to_string());
 }

@@ -89,7 +89,10 @@ impl FollowerLoop {
     pub(super) async fn wait_for_lead(self) -> Result<Option<LeaderStartupState>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
-        let mut support = ClusterCapabilities { features: DataFeatures::NONE, sizes: SizeLimits::DEFAULT };
+        let mut support = ClusterCapabilities {
+            features: DataFeatures::NONE,
+            ..ClusterCapabilities::newest(SizeLimits::DEFAULT)
+        };
         loop {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.

@@ -9,7 +9,8 @@ use flate2::read::GzDecoder;
 use fogfun_advice::sites;
 use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, CallQuery, IdEntry, IncompleteReasons, StateFilter, TimerEntry,
+    AdminReply, AdminRequest, CallQuery, DeadLetterFilter, IdEntry, IncompleteReasons, LETTER_BATCH_PAUSE,
+    StateFilter, TimerEntry,
 };
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
@@ -128,7 +129,17 @@ async fn serve(
             let ordinary = status.dead_letters().filter(|group| !group.is_quiet());
             let dropped: u64 = ordinary.map(|group| group.dropped).sum();
             groups["dropped"] = dropped.into();
+            let kept: u64 = status.sum(|worker| worker.dead_letters);
+            let listed = groups["groups"].as_array().into_iter().flatten();
+            let grouped: u64 = listed.filter_map(|group| group["count"].as_u64()).sum();
+            groups["older"] = kept.saturating_sub(grouped).into();
             groups
+        }
+        Route::Admin(AdminRequest::DeadLetterRetry { letters }) => {
+            shared.change_letters(letters, |letters| AdminRequest::DeadLetterRetry { letters }).await?
+        }
+        Route::Admin(AdminRequest::DeadLetterDrop { letters }) => {
+            shared.change_letters(letters, |letters| AdminRequest::DeadLetterDrop { letters }).await?
         }
         Route::Admin(admin_request) => shared.answered(admin_request).await?,
         Route::SetState { place, change } => {
@@ -192,6 +203,36 @@ impl PageState {
                 self.add_types(&mut answer, &self.declarations().await);
             }
             return Ok(with_lacks(answer, &lacks));
+        }
+    }
+
+    /// Retries or drops dead letters. The node takes one batch at a time, so records are handled in between.
+    async fn change_letters(
+        &self,
+        letters: DeadLetterFilter,
+        request: fn(DeadLetterFilter) -> AdminRequest,
+    ) -> Result<Value, ErrorResponse> {
+        let request = request(DeadLetterFilter { command: Some(fastrand::u64(..)), ..letters });
+        let mut lacks = IncompleteReasons::default();
+        let mut total = 0;
+        let mut first_refusal = None;
+        loop {
+            let (count, has_more, refusal) = match self.ask_for_part(request.clone(), &mut lacks).await? {
+                AdminReply::LetterBatch { count, has_more, refusal } => (count, has_more, refusal),
+                AdminReply::Error { text } => return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
+                _ => return Err(unexpected()),
+            };
+            total += count;
+            first_refusal = first_refusal.or(refusal);
+            if !has_more {
+                break;
+            }
+            smol::Timer::after(LETTER_BATCH_PAUSE).await;
+        }
+
+        match first_refusal {
+            Some(text) if total == 0 => Err(ErrorResponse::new(StatusCode::BAD_REQUEST, text)),
+            _ => Ok(with_lacks(json!({ "count": total }), &lacks)),
         }
     }
 

@@ -92,7 +92,10 @@ impl Hub {
             expires_ms: session.expires_at().map(|at| at.as_millis()),
             queued: session.queue.records(),
             queued_bytes,
-            queued_bytes_max: declared.queue_bytes_max.min(queued_bytes + room),
+            queued_bytes_max: declared
+                .queue_bytes_max
+                .unwrap_or(state.config.queue_bytes_max)
+                .min(queued_bytes + room),
             dropped: session.dropped,
             lost_in_restore: session.lost_in_restore,
             unreadable: declared.topics.iter().filter(is_unreadable).cloned().collect(),

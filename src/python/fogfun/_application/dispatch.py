@@ -257,7 +257,7 @@ def _pass_record(method: Method, instance: Any, context: Any, captures: dict[str
         return method.function(instance, payload)
     arguments = reader.read(context, captures)
     if isinstance(arguments, Skipped):
-        if find_header(context.headers, "site") and context.argument[CONTENT]:
+        if context.argument[CONTENT] and _is_meant_for(method, instance, context):
             arguments.is_kept = not _has_other_taker(method, context)
         return arguments
     result = method.function(instance, **arguments)
@@ -269,14 +269,31 @@ def _pass_record(method: Method, instance: Any, context: Any, captures: dict[str
     return result if inspect.isawaitable(result) else None
 
 
+def _is_meant_for(method: Method, instance: Any, context: CallContext) -> bool:
+    """Whether a skipped record is worth keeping, because its sender may rely on this method.
+
+    A lamp's report on the filter of the sensors is not: no object with the lamp's id has any state.
+    """
+    headers = context.headers
+    if find_header(headers, "site"):
+        return True
+    if find_header(headers, "qos") not in ("1", "2") or find_header(headers, "retained") == "true":
+        return False
+    if exists(context) or not SERVED[type(instance)].fields:
+        return True
+    return any(mark.keys.get("messageId") for mark in method.marked("topic"))
+
+
 def _has_other_taker(skipping: Method, context: CallContext) -> bool:
     """Whether another method gets this record too, and does not skip it."""
     topic = find_header(context.headers, "topic") or ""
+    own = (mark.keys for mark in skipping.marked("topic"))
+    brokers = {keys["broker"] for keys in own if match_topic(keys["topic"], topic) is not None}
     methods = {method for members in SERVED.values() for method in members.methods.values()}
     for method in methods - {skipping}:
         for mark in method.marked("topic"):
             captures = match_topic(mark.keys["topic"], topic)
-            if captures is None or mark.keys["broker"]:
+            if captures is None or mark.keys["broker"] not in brokers:
                 continue
             # A method with another format needs no key.
             if method.reader.format != "json":

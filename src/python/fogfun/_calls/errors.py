@@ -52,7 +52,7 @@ class Skipped:
         self.reason = reason
         self.method = method
         self.is_kept = False
-        """Whether the node should keep the record, because a site has sent it and no method takes it."""
+        """Whether the node should keep the record, because it was meant for a method and none takes it."""
 
 
 def show_skipped(reason: str) -> None:

@@ -64,8 +64,8 @@ fn only_harmless_effects_of_a_reading_are_deferrable() {
 }
 
 #[test]
-fn an_acknowledgement_or_a_dead_letter_commits_the_readings_before_it() {
-    for record in [publish(2, 1, "in/b", "x"), publish(2, 1, "unheard", "x"), publish(0, 0, "number/a", "x")]
+fn an_acknowledgement_commits_the_readings_before_it() {
+    for record in [publish(2, 1, "in/b", "x"), publish(2, 1, "unheard", "x"), publish(2, 1, "number/a", "x")]
     {
         let (mut rig, client) = obedient(1);
         rig.send(client, publish(0, 0, "in/a", "reading"));
@@ -73,6 +73,14 @@ fn an_acknowledgement_or_a_dead_letter_commits_the_readings_before_it() {
         rig.send(client, record);
         assert!(!is_deferrable(&mut rig));
     }
+}
+
+#[test]
+fn a_record_with_qos_0_that_becomes_a_dead_letter_is_deferrable() {
+    let (mut rig, client) = obedient(1);
+    rig.send(client, publish(0, 0, "number/a", "x"));
+    assert!(is_deferrable(&mut rig));
+    assert_eq!(rig.bench.status(0).dead_letters, 1);
 }
 
 #[test]

@@ -205,13 +205,13 @@ fn an_idle_connection_with_a_filter_and_a_will_takes_under_four_kilobytes() {
 }
 
 #[test]
-fn one_client_cannot_push_out_the_dead_letters_of_others() {
+fn all_invalid_records_of_a_client_are_kept() {
     let mut rig = Rig::new();
     let [noisy, other] = ["noisy", "other"].map(|id| rig.connect(clean(id)));
     rig.send(noisy, publish(0, 0, "number/a", "no number").repeat(150));
     rig.send(other, publish(0, 0, "number/a", "no number"));
     rig.live();
-    assert_eq!((rig.bench.status(0).dead_letters, rig.bench.counter(0, "client-letters-dropped")), (101, 50));
+    assert_eq!(rig.bench.status(0).dead_letters, 151);
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl Session {
     }
 
     fn stored_bytes_max(&self, config: &ListenerConfig) -> u64 {
-        self.declared.as_ref().map_or(config.queue_bytes_max, |it| it.queue_bytes_max)
+        self.declared.as_ref().and_then(|it| it.queue_bytes_max).unwrap_or(config.queue_bytes_max)
     }
 
     pub(in crate::listener) fn note_dropped(
