@@ -50,9 +50,10 @@ class SkippedRecords(unittest.TestCase):
     def is_kept(self, topic: str, payload: Any = RENAMED, **changed: str) -> bool:
         """Publishes a record that one method skips. `changed` replaces its headers."""
         headers = {"topic": topic, "retained": "false", "qos": "1", "time": "0", **changed}
-        with patch.object(self.shop, "_headers", return_value=encode_headers(list(headers.items()))):
-            with patch.object(Skipped, "__init__", autospec=True, side_effect=Skipped.__init__) as made:
-                self.assertEqual(len(self.shop.publish(topic, payload).skipped), 1)
+        replaced = patch.object(self.shop, "_headers", return_value=encode_headers(list(headers.items())))
+        watched = patch.object(Skipped, "__init__", autospec=True, side_effect=Skipped.__init__)
+        with replaced, watched as made:
+            self.assertEqual(len(self.shop.publish(topic, payload).skipped), 1)
         return any(call.args[0].is_kept for call in made.call_args_list)
 
     def test_a_record_for_an_object_that_exists_is_kept(self) -> None:
