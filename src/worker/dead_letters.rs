@@ -157,8 +157,8 @@ impl DeadLetters {
         self.when_full == DeadLetterOverflowPolicy::Drop && self.is_full(&name)
     }
 
-    /// Stores a dead letter of `target`, and drops older ones if it exceeds a bound. Returns the number in the
-    /// letter's key.
+    /// Stores a dead letter of `target`, and drops older ones if it exceeds a bound. Returns the number in
+    /// the letter's key.
     pub(crate) fn add(
         &mut self,
         target: &Address,
