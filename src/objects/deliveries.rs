@@ -52,7 +52,7 @@ fn read_deliveries<T: Serialize + DeserializeOwned>(json: &[u8]) -> serde_json::
 }
 
 /// Refuses a value that would lose a key, as after the rename of a field that has a default.
-fn read_whole<T: Serialize + DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+pub(crate) fn read_whole<T: Serialize + DeserializeOwned>(json: &str) -> serde_json::Result<T> {
     let mut unknown = None;
     let note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
     let value: T = serde_ignored::deserialize(&mut serde_json::Deserializer::from_str(json), note)?;

@@ -37,6 +37,7 @@ pub use self::effects::{Effects, Sent};
 use self::repeats::SeenMessageIds;
 use crate::Result;
 use crate::call::Call;
+use crate::deliveries::Delivery;
 use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
@@ -60,6 +61,8 @@ pub struct Harness {
     open: Vec<OpenQuestion>,
     /// The wall clock in Unix milliseconds, which also serves as the monotonic clock for delays.
     now_ms: u64,
+    /// How many values have gone to functions. It numbers the keys of their deliveries.
+    deliveries: u64,
     effects: Effects,
 }
 
@@ -111,6 +114,7 @@ impl Harness {
             timers: Vec::new(),
             open: Vec::new(),
             now_ms: FIRST_UNIX_MS,
+            deliveries: 0,
             effects: Effects::default(),
         })
     }
@@ -391,7 +395,8 @@ impl Harness {
             return Ok(());
         }
         if let Some(question) = Question::from_value(&value) {
-            self.effects.asked.push(Sent::new(egress.as_str(), question.text().as_bytes()));
+            let sent = self.sent_to_egress(sender, &egress, question.text().as_bytes());
+            self.effects.asked.push(sent);
             let timeout_ms = self.now_ms.saturating_add(question.timeout_ms.unwrap_or_default());
             let kind = QuestionKind::Service(question.answer(), timeout_ms);
             self.open.push(OpenQuestion { asker: sender.clone(), asked: egress, kind });
@@ -413,9 +418,20 @@ impl Harness {
                 message_id: MessageId::NONE,
                 has_room: true,
             })?;
-            self.effects.published.push(Sent::new(egress.as_str(), &body));
+            let sent = self.sent_to_egress(sender, &egress, &body);
+            self.effects.published.push(sent);
         }
         Ok(())
+    }
+
+    fn sent_to_egress(&mut self, sender: &Address, egress: &TypeName, body: &[u8]) -> Sent {
+        let mut sent = Sent::new(egress.as_str(), body);
+        // The function of an output is bound as the operation with the name of its egress.
+        if self.application.operations.contains_key(egress) {
+            self.deliveries += 1;
+            sent.delivery = Some(Delivery::new(format!("harness-{}", self.deliveries), sender.id(), ()));
+        }
+        sent
     }
 }
 

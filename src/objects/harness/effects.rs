@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Result;
+use crate::deliveries::{Delivery, read_whole};
 use crate::encoding::decode_text;
 use crate::shape::ShapeTracer;
 
@@ -23,7 +25,7 @@ pub struct Effects {
 
 /// A published value, or a question to a service or task. A test can compare it with a pair, such as
 /// `("alert/front", "open")`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 #[non_exhaustive]
 pub struct Sent {
     /// The MQTT topic, or else the name of the output, the service or the task.
@@ -33,6 +35,8 @@ pub struct Sent {
     pub payload: String,
     /// The payload or the body, byte for byte.
     pub bytes: Vec<u8>,
+    /// The key and the id of the delivery, if the value goes to a function of the application.
+    pub(super) delivery: Option<Delivery<()>>,
 }
 
 impl Sent {
@@ -52,12 +56,33 @@ impl Sent {
         Ok(decode_text(std::str::from_utf8(&self.bytes)?, &shape)?)
     }
 
+    /// Returns what the function of the output would get, as in `write(vec![sent.delivery()?])`. Its key is
+    /// unique within the harness.
+    ///
+    /// # Errors
+    /// If the value does not go to a function, or does not fit the type.
+    pub fn delivery<T: Serialize + DeserializeOwned>(&self) -> Result<Delivery<T>> {
+        let Some(Delivery { key, id, .. }) = &self.delivery else {
+            return Err(format!("`{}` has no delivery, because it does not go to a function", self.to).into());
+        };
+        let json = if self.payload.is_empty() { "null" } else { &self.payload };
+        Ok(Delivery::new(key, id, read_whole(json)?))
+    }
+
     pub(super) fn new(to: &str, payload: &[u8]) -> Self {
         Self {
             to: to.to_owned(),
             payload: String::from_utf8_lossy(payload).into_owned(),
             bytes: payload.to_vec(),
+            delivery: None,
         }
+    }
+}
+
+/// Ignores the key, so that a repeated value equals the first one.
+impl PartialEq for Sent {
+    fn eq(&self, other: &Self) -> bool {
+        self.to == other.to && self.bytes == other.bytes
     }
 }
 

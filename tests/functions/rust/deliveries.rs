@@ -30,6 +30,12 @@ struct Scanner {}
 #[function("home/scanner")]
 impl Scanner {
     const SCANS: Output<Vec<u8>> = Output::to("home/scans", write);
+    const BEEPED: Output<u8> = Output::new("beeped/{id}");
+
+    #[on("beep/{id}")]
+    fn beep(&self, cx: &mut Cx<Self>) {
+        cx.publish(Self::BEEPED, 1);
+    }
 
     #[on("scan/{id}")]
     fn scanned(&self, cx: &mut Cx<Self>, scan: Vec<u8>) {
@@ -81,6 +87,24 @@ fn the_harness_shows_a_value_as_json_and_only_the_nodes_call_reaches_the_functio
 
     call(DELIVERIES_TYPENAME, &published[0].payload)?;
     assert_eq!(*WRITTEN.lock().unwrap(), [Delivery::new("k", "a", b"AB".to_vec())]);
+    Ok(())
+}
+
+#[test]
+fn an_entry_of_the_harness_has_the_delivery_that_the_function_would_get() -> Result {
+    let mut harness = harness::<Scanner>();
+    let first = harness.publish("scan/a", "AB")?.published.remove(0);
+    let second = harness.publish("scan/b", "AB")?.published.remove(0);
+    assert_eq!(first, second);
+
+    let delivery = first.delivery::<Vec<u8>>()?;
+    assert_eq!((delivery.id.as_str(), delivery.value.as_slice()), ("a", b"AB".as_slice()));
+    assert_eq!(first.delivery()?, delivery);
+    assert_ne!(second.delivery::<Vec<u8>>()?.key, delivery.key);
+    assert_says(&failure(first.delivery::<bool>()), "expected a boolean");
+
+    let to_topic = harness.publish("beep/a", "")?.published.remove(0);
+    assert_says(&failure(to_topic.delivery::<u8>()), "`beeped/a` has no delivery");
     Ok(())
 }
 

@@ -97,6 +97,27 @@ def _takes_one_argument(function: Callable[..., Any]) -> bool:
     return True
 
 
+def read_delivery(codec: Codec, plain: dict[str, Any]) -> Delivery[Any]:
+    """Converts a result of the node's message, which has the keys `key`, `id` and `value`."""
+    unused = UnusedAttributes()
+    outer = UNUSED.set(unused)
+    try:
+        value = convert(codec.load, plain["value"], "value")
+    except Exception as error:
+        # No retry makes the value readable, so it becomes a dead letter and holds up no other.
+        raise refusal_from(error) from None
+    finally:
+        UNUSED.reset(outer)
+
+    if unused.new_keys:
+        key = unused.new_keys[0]
+        raise Reject(
+            f"the value has the attribute `{key}`, which its dataclass does not declare. If you have"
+            f' renamed it, write `Annotated[…, Key("{key}")]`, and run `fogfun dlq retry`'
+        )
+    return Delivery(plain["key"], plain["id"], value)
+
+
 class Deliverer:
     """Runs the function one call at a time, and always on the same thread, as `sqlite3` requires."""
 
@@ -113,7 +134,7 @@ class Deliverer:
     def handle(self, context: CallContext) -> None:
         if context.argument[TYPENAME] != DELIVERIES:
             raise Reject(f"`{self._receiver.name}` takes no messages: call the `Output` of this function")
-        batch = [self._read(it) for it in read_json(context.argument[CONTENT])]
+        batch = [read_delivery(self._codec, it) for it in read_json(context.argument[CONTENT])]
 
         # The node gives up a call after its endpoint's timeout, but cannot stop it.
         if not self._running.acquire(blocking=False):
@@ -133,25 +154,6 @@ class Deliverer:
 
         if error is not None:
             raise refusal_from(error) if isinstance(error, self._receiver.refused) else error
-
-    def _read(self, plain: dict[str, Any]) -> Delivery[Any]:
-        unused = UnusedAttributes()
-        outer = UNUSED.set(unused)
-        try:
-            value = convert(self._codec.load, plain["value"], "value")
-        except Exception as error:
-            # No retry makes the value readable, so it becomes a dead letter and holds up no other.
-            raise refusal_from(error) from None
-        finally:
-            UNUSED.reset(outer)
-
-        if unused.new_keys:
-            key = unused.new_keys[0]
-            raise Reject(
-                f"the value has the attribute `{key}`, which its dataclass does not declare. If you have"
-                f' renamed it, write `Annotated[…, Key("{key}")]`, and run `fogfun dlq retry`'
-            )
-        return Delivery(plain["key"], plain["id"], value)
 
     def _work(self) -> None:
         for batch in iter(self._batches.get, None):

@@ -21,7 +21,7 @@ from .._values.json import read_json
 from .._values.plain import message_json, message_tree_json, state_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
 from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
-from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exception_class
+from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exception_class, read_delivery
 from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
@@ -371,6 +371,10 @@ class FunctionEgress(Egress):
 
     def deliverer(self) -> Deliverer:
         return Deliverer(self.receiver, self._codec)
+
+    def delivery(self, key: str, id: str, plain: Any) -> Delivery[Any]:
+        """Returns what the function gets for a value in its plain form."""
+        return read_delivery(self._codec, {"key": key, "id": id, "value": plain})
 
     def publisher(self) -> Callable[..., None]:
         packer = Packer(self._attribute, self._codec, object, state_tree_json)

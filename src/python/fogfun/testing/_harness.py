@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import itertools
 import json
 import os
 import re
@@ -26,6 +27,7 @@ from .._checks.idle_code import refuse_idle_code
 from .._checks.review import warn_of_unserved
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
+from .._classes.outputs import FunctionEgress
 from .._classes.parameters import REQUEST
 from .._questions.answers import EGRESS
 from .._questions.asking import CONTINUATION, QUESTION
@@ -82,6 +84,7 @@ class Harness:
         # Only these addresses can have a closed window in `_waiting`.
         self._with_windows: Set[Address] = set()
         self._unread = UnreadFollowUps()
+        self._delivery_numbers = itertools.count(1)
         self._serve(functions)
 
     def reload(self, functions: StatefulFunctions) -> None:
@@ -556,11 +559,12 @@ class Harness:
     def _published(self, sender: Address, sent: Any) -> Published:
         egress = f"{sent.egress_namespace}/{sent.egress_type}"
         result = published(self._module, sender, egress, _published(sent.argument), self.now)
-        if sent.argument.typename == KAFKA_RECORD:
-            outputs = (output for members in self._classes.values() for output in members.outputs)
-            output = next((output for output in outputs if output.id == egress), None)
-            if output:
-                result.typed_value = output.value_of(result.value)
+        outputs = [it for members in self._classes.values() for it in members.outputs if it.id == egress]
+        if outputs and sent.argument.typename == KAFKA_RECORD:
+            result.typed_value = outputs[0].value_of(result.value)
+        if to_function := next((it for it in outputs if isinstance(it, FunctionEgress)), None):
+            key = f"harness-{next(self._delivery_numbers)}"
+            result.delivery = to_function.delivery(key, sender[1], _published(sent.argument))
         if sent.argument.typename in (QUESTION, REQUEST):
             request = json.loads(sent.argument.value)
             result.parameters = {**request.get("parameters", {}), **request.get("secrets", {})}

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from datetime import datetime
+from functools import cached_property
 from typing import Any, Iterator, NamedTuple, Sequence, Tuple
 
+from .._classes.deliveries import Delivery
 from .._classes.topics import match_topic
 from .._values.plain import message_json, to_plain
 from ._module import Module
@@ -27,8 +29,17 @@ class Published(Tuple[str, Any]):
     parameters: dict[str, Any]
     """What fills the named placeholders of a web service's URL and headers."""
 
+    # Unlike a `property`, this lets the harness assign the attribute.
+    @cached_property
+    def delivery(self) -> Delivery[Any]:
+        """What the function of the output would get. Its key is unique within the harness."""
+        raise AttributeError(
+            f"`{self.topic}` has no `delivery`, because it does not go to a function: select the entries by"
+            " their `topic`"
+        )
 
-class Delivery(NamedTuple):
+
+class RoutedRecord(NamedTuple):
     function: str
     id: str
     captures: dict[str, str]
@@ -79,7 +90,7 @@ class Incoming(NamedTuple):
     properties: Sequence[tuple[str, str]]
 
 
-def route(module: Module, record: Incoming, broker: str | None = None) -> Iterator[Delivery]:
+def route(module: Module, record: Incoming, broker: str | None = None) -> Iterator[RoutedRecord]:
     """Raises `ValueError` if no ingress has the topic, or if the ingress would make a dead letter."""
     found = enumerate(match_topic(entry["topic"], record.topic) for entry in module.topics)
     matching = {position: captures for position, captures in found if captures is not None}
@@ -101,7 +112,7 @@ def route(module: Module, record: Incoming, broker: str | None = None) -> Iterat
         id, value, message_id = module.decode(position, {**envelope, "properties": properties}, payload)
         for function in entry["targets"]:
             target_id = _key(record) if id is None else id
-            yield Delivery(function, target_id, captures, entry.get("method"), value, message_id)
+            yield RoutedRecord(function, target_id, captures, entry.get("method"), value, message_id)
 
 
 def _key(record: Incoming) -> str:

@@ -110,6 +110,27 @@ class InTheHarness(unittest.TestCase):
         effects = Harness(app).call("shop/till", "a", "sold", Decimal("0.10"))
         self.assertEqual((effects.published, calls), ([("shop/write", SALE)], []))
 
+    def test_an_entry_has_the_delivery_that_the_function_would_get(self) -> None:
+        harness = Harness(load(APP, postponed=False))
+        entries = [harness.call("shop/till", id, "sold", Decimal("0.10")).published[0] for id in "aab"]
+        deliveries = [entry.delivery for entry in entries]
+        self.assertEqual([it.id for it in deliveries], ["a", "a", "b"])
+        self.assertEqual(len({it.key for it in deliveries}), 3)
+        self.assertEqual(entries[0].delivery.key, deliveries[0].key)
+        self.assertEqual(vars(deliveries[0].value), {"price": Decimal("0.10"), "day": date(2027, 1, 2)})
+
+    def test_a_delivery_has_the_declared_type(self) -> None:
+        for type, value in [("bytes", b"\xff"), ("str", "7"), ("tuple[int, str]", (1, "a")), ("float", 2.0)]:
+            edits = [("write, Sale", f"write, {type}"), ("Sale(price, date(2027, 1, 2))", repr(value))]
+            effects = Harness(load(APP, *edits, postponed=False)).call("shop/till", "a", "sold", Decimal(1))
+            self.assertEqual(repr(effects.published[0].delivery.value), repr(value))
+
+    def test_an_entry_of_a_topic_says_that_it_has_no_delivery(self) -> None:
+        app = load(APP, (OUTPUT, 'Output("sales/{id}", Sale)'), postponed=False)
+        [entry] = Harness(app).call("shop/till", "a", "sold", Decimal(1)).published
+        with self.assertRaisesRegex(AttributeError, "`sales/a` has no `delivery`"):
+            _ = entry.delivery
+
     def test_a_value_that_would_not_come_back_fails_its_sender(self) -> None:
         for type, value, words in [("int", "None", "must be"), ("float", "float('nan')", "NaN")]:
             edits = [("write, Sale", f"write, {type}"), ("Sale(price, date(2027, 1, 2))", value)]
