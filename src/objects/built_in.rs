@@ -156,10 +156,11 @@ impl<'a> BuiltInCall<'a, '_> {
         let field = &self.served.fields[index];
         let zoned = text.and_then(|text| self.with_offsets(text, field));
         let text = zoned.as_deref().or(text);
-        let slot = self.object.slot(index);
-        if let Some(key) = text.and_then(|text| slot.unknown_key(text)) {
-            return Err(format!("`{}` has no field `{key}`", field.declared.name).into());
+        if let Some(text) = text {
+            self.check_keys(index, text)?;
         }
+
+        let slot = self.object.slot(index);
         let assigned = match text {
             None => slot.load(JSON_TYPENAME, b"null"),
             // As a number of JSON, a decimal would pass through a float, and lose digits.
@@ -178,6 +179,23 @@ impl<'a> BuiltInCall<'a, '_> {
         };
         assigned.map_err(|error| format!("`{}` cannot take this value: {error}", field.declared.name))?;
         self.json(index)
+    }
+
+    /// Refuses a key that the field's type lacks, unless the stored value has it too.
+    fn check_keys(&mut self, index: usize, text: &str) -> Result {
+        let field = &self.served.fields[index];
+        let slot = self.object.slot(index);
+        let mut unknown = slot.unknown_keys(text.as_bytes());
+        // Only the first row of a check is that of this object.
+        if !unknown.is_empty() && self.answer.row == 0 {
+            let stored = self.context.stored(&field.state, |stored| slot.unknown_keys(&stored.value))?;
+            let stored = stored.unwrap_or_default();
+            unknown.retain(|key| !stored.contains(key));
+        }
+        match unknown.first() {
+            Some(key) => Err(format!("`{}` has no field `{key}`", field.declared.name).into()),
+            None => Ok(()),
+        }
     }
 
     /// Reads each `Timestamp` in a text as in a record, so a time without an offset is in the application's

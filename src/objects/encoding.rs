@@ -31,8 +31,8 @@ pub trait Slot {
     /// Appends the value as JSON. A NaN or infinite `f64` or `f32` is written as Rust displays it.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Error>;
     fn check(&self, json: &[u8]) -> Result<(), Error>;
-    /// Returns the path of a key in the JSON that the type would ignore.
-    fn unknown_key(&self, json: &str) -> Option<String>;
+    /// Returns the paths of the keys in the JSON that the type would ignore.
+    fn unknown_keys(&self, json: &[u8]) -> Vec<String>;
     fn shape(&self, tracer: &mut ShapeTracer) -> Shape;
 }
 
@@ -61,12 +61,13 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
         serde_json::from_slice::<T>(json).map(drop)
     }
 
-    fn unknown_key(&self, json: &str) -> Option<String> {
-        let mut unknown = None;
-        let note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
-        let _read: T = serde_ignored::deserialize(serde_json::from_str::<Value>(json).ok()?, note).ok()?;
+    fn unknown_keys(&self, json: &[u8]) -> Vec<String> {
+        let Ok(json) = serde_json::from_slice::<Value>(json) else { return Vec::new() };
+        let mut unknown = Vec::new();
         // `serde_ignored` writes `?` for each `Option` along the path.
-        unknown.map(|path| path.replace("?.", ""))
+        let note = |path: serde_ignored::Path<'_>| unknown.push(path.to_string().replace("?.", ""));
+        let read: Result<T, _> = serde_ignored::deserialize(json, note);
+        if read.is_ok() { unknown } else { Vec::new() }
     }
 
     fn shape(&self, tracer: &mut ShapeTracer) -> Shape {

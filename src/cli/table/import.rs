@@ -111,8 +111,7 @@ struct Import<'a> {
 impl Import<'_> {
     /// Validates every row without changing anything, and returns the number of rows that set a field.
     fn check(&self) -> Result<u64, Failure> {
-        let StateImport { function_type, data, .. } = self.arguments;
-        let name = TypeName::parse(function_type).map_err(|error| error.to_string())?;
+        let name = TypeName::parse(&self.arguments.function_type).map_err(|error| error.to_string())?;
         let mut lines = HashMap::new();
         let mut progress = ProgressPrinter::new("checked");
         self.in_batches(CHECK_BYTES, |batch| {
@@ -128,15 +127,27 @@ impl Import<'_> {
                     return Err(self.mistake(&at(*line, ID, &format!("line {earlier} has `{id}` too"))));
                 }
             }
-            let request = ObjectRequest::Check { rows: batch.iter().map(|row| row.values.clone()).collect() };
-            let answer = objects::ask_object(data, [function_type, &batch[0].id], request)?;
-            self.accept(&answer, batch.get(answer.row).unwrap_or(&batch[0]))?;
+            self.check_values(batch)?;
             progress.show(lines.len() as u64, None);
             Ok(())
         })?;
         self.warn_of_letter_case(&lines);
         self.warn_of_total(&lines);
         Ok(lines.len() as u64)
+    }
+
+    /// Has the object of the first row check all rows. Only a row's own object knows which undeclared keys it
+    /// has stored, so that object repeats the check of a refused row.
+    fn check_values(&self, mut rows: &[Row]) -> Result<(), Failure> {
+        let StateImport { function_type, data, .. } = self.arguments;
+        loop {
+            let request = ObjectRequest::Check { rows: rows.iter().map(|row| row.values.clone()).collect() };
+            let answer = objects::ask_object(data, [function_type, &rows[0].id], request)?;
+            if answer.error.is_none() || !(1..rows.len()).contains(&answer.row) {
+                return self.accept(&answer, &rows[0]);
+            }
+            rows = &rows[answer.row..];
+        }
     }
 
     /// `lines` has the line of each id.

@@ -15,7 +15,7 @@ from .._calls.context import FORGET, CallContext
 from .._calls.effects import encode_record, encode_timer
 from .._classes.fields import StoredField
 from .._classes.members import Members
-from .._classes.operator_texts import read_text
+from .._classes.operator_texts import assign_text, check_text
 from .._questions.answers import operator_of, send_to_operator
 from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
 
@@ -84,7 +84,7 @@ class BuiltInCall:
         if expected is not None and (held is None or held[CONTENT] != binascii.a2b_base64(expected)):
             self._answer["is_conflict"] = True
             raise ValueError(f"`{field.attribute}` has changed since it was read")
-        field.assign(self._instance, read_text(field, text, held))
+        assign_text(field, self._instance, text, held)
         if field.output:
             field.publish_change(self._instance, even_if_equal=True)
 
@@ -95,7 +95,7 @@ class BuiltInCall:
             stored = field.stored(self._instance)
             # An export must fill a new object as it was written, whatever zone the default has.
             held = None if self._answer["is_new"] else stored or field.default
-            field.assign(self._instance, read_text(field, text, held))
+            assign_text(field, self._instance, text, held)
             if _content(field.stored(self._instance)) != _content(stored or field.default):
                 self._answer["changed"].append(state)
             elif not stored and not self._answer["is_new"]:
@@ -110,9 +110,8 @@ class BuiltInCall:
             self._answer["row"] = row
             for state, text in values.items():
                 field = self._field(state)
-                value = read_text(field, text, None)
-                if value is not None:
-                    field.pack(value)
+                # Only the first row is that of this object.
+                check_text(field, text, field.stored(self._instance) if row == 0 else None)
 
     def _refresh(self, states: list[str]) -> None:
         if not self._answer["is_new"]:

@@ -9,6 +9,9 @@ exceptions serve fields that work with naive times, and exports, which must come
     no time                   if the default is naive, or if the time has the form that an export writes
 
 This also holds for the times within a list or a dataclass.
+
+A dataclass would ignore a misspelt key, and give the attribute its default. So a text may have a key that its
+dataclass lacks only if the stored value has it too. Such a key then stays stored.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from typing import Any, Callable, Iterator
 
 from .._codecs.codec import Mismatch, convert, parse_text
 from .._codecs.stored import ON_TIME
+from .._codecs.unused import UnusedAttributes, collect_unused
 from .._values.json import read_json
 from .._values.typed import ValueParts
 from .fields import StoredField
@@ -30,9 +34,40 @@ from .readers import localise
 _EXPORTED_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d([.,]\d+)?"
 
 
-def read_text(field: StoredField, text: str | None, held: ValueParts | None) -> Any:
+def assign_text(field: StoredField, instance: Any, text: str | None, held: ValueParts | None) -> None:
     """`held` is the value that the text replaces."""
+    with collect_unused() as unused:
+        value = _read_text(field, text, held)
+        _refuse_new_keys(field, unused, held)
+        field.assign(instance, value)
 
+
+def check_text(field: StoredField, text: str | None, held: ValueParts | None) -> None:
+    """Raises what `assign_text` would raise."""
+    with collect_unused() as unused:
+        value = _read_text(field, text, held)
+    _refuse_new_keys(field, unused, held)
+    if value is not None:
+        field.pack(value)
+
+
+def _refuse_new_keys(field: StoredField, unused: UnusedAttributes, held: ValueParts | None) -> None:
+    given = unused.keys()
+    if not given:
+        return
+
+    # An operator must be able to replace a value that no longer loads.
+    with collect_unused() as stored, suppress(Exception):
+        field.load(held)
+    stored_keys = set(stored.keys())
+    for cls, key in given:
+        if (cls, key) not in stored_keys:
+            raise ValueError(
+                f"`{field.attribute}` has the key `{key}`, which `{cls.__name__}` does not declare"
+            )
+
+
+def _read_text(field: StoredField, text: str | None, held: ValueParts | None) -> Any:
     @lru_cache(maxsize=1)
     def known_times() -> tuple[_StoredTimes, _StoredTimes]:
         return _StoredTimes(field, held), _StoredTimes(field, field.default)

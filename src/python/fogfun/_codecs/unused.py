@@ -7,6 +7,7 @@ state with their object, or with a new object that has taken its place, as after
 from __future__ import annotations
 
 import dataclasses
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Iterable, Iterator, Tuple
 
@@ -29,6 +30,10 @@ class UnusedAttributes:
 
     def of(self, value: Any) -> dict[str, Any]:
         return self._by_id[id(value)][1] if id(value) in self._by_id else {}
+
+    def keys(self) -> list[tuple[type, str]]:
+        """Returns each key with the dataclass that lacks it."""
+        return [(type(loaded), key) for loaded, attributes in self._by_id.values() for key in attributes]
 
     def follow(self, state: str, value: Any, others: Iterable[Any] = ()) -> None:
         """Takes the new value of a state. `others` are those of the object's other fields.
@@ -62,6 +67,17 @@ def _in_place(gone: dict[_Path, Any], path: _Path, heir: Any) -> _Path | None:
 
 UNUSED: ContextVar[UnusedAttributes] = ContextVar("fogfun.unused")
 """Set while a field is loaded or dumped."""
+
+
+@contextmanager
+def collect_unused() -> Iterator[UnusedAttributes]:
+    """Within the block, a value that is loaded keeps its unused attributes when it is dumped."""
+    unused = UnusedAttributes()
+    outer = UNUSED.set(unused)
+    try:
+        yield unused
+    finally:
+        UNUSED.reset(outer)
 
 
 def _objects(value: Any, path: _Path) -> Iterator[tuple[_Path, Any]]:
