@@ -42,12 +42,13 @@ pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
-use fogfun_core::admin::wording::is_or_are;
+use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
 use functions::{check_endpoints, check_failing, check_too_large, check_unbound};
 use intake::check_intake;
 use programs::check_programs;
+pub use progress::results_waiting;
 use serde::Serialize;
 pub use symptoms::AMPLE_WINDOW;
 
@@ -402,8 +403,7 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     let mut summary = if is_function {
         format!("{of} could not handle {} {messages}", group.letters)
     } else {
-        let are = is_or_are(group.letters);
-        format!("{} {messages} of {of} {are} set aside", group.letters)
+        format!("{} of {of}", count(group.letters, "dead letter"))
     };
     if group.dropped > 0 {
         summary.push_str(&format!(" and {} dropped, because there were too many", group.dropped));
@@ -819,7 +819,7 @@ mod tests {
         let dead_letter_piles = vec![group("a/in", "not-number", 1, "why", 5_000)];
         let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
         let report = judged(NodeStatus::default(), vec![worker]);
-        assert_eq!(texts(&report), ["1 message of a/in is set aside: home/attic: why"]);
+        assert_eq!(texts(&report), ["1 dead letter of a/in: home/attic: why"]);
         assert_eq!(report.problems[0].advice, "Fix the cause, then retry or drop it.");
     }
 
@@ -852,7 +852,7 @@ mod tests {
             texts(&report),
             [
                 "a/bill could not handle 1 message: no price",
-                "7 messages of a/in are set aside; the last one: home/attic: `y` is no number"
+                "7 dead letters of a/in; the last one: home/attic: `y` is no number"
             ]
         );
         let [bill, readings] = &report.problems[..] else { panic!("{report:?}") };

@@ -82,6 +82,16 @@ pub(super) fn with_data(command: &str, data: &Path) -> String {
     }
 }
 
+/// Applies [`with_data`] to each command that a text advises.
+pub(super) fn with_data_in(text: &str, data: &Path) -> String {
+    wording::complete_commands(text, |command| with_data(command, data))
+}
+
+/// Returns the data directory on which `command` works, if it works on one.
+pub(super) fn directory_of(command: &mut Command) -> Option<PathBuf> {
+    data_of(command).map(|(data, _)| data.clone())
+}
+
 /// Returns the SSH login of this board, if the command runs through `--on`.
 pub(super) fn addressed_as() -> Option<String> {
     std::env::var(ADDRESSED_AS).ok()

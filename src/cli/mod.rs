@@ -228,7 +228,11 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
         return ended(Err(failure));
     }
 
-    ended(run_command(top.command, module))
+    let directory = data::directory_of(&mut top.command);
+    ended(run_command(top.command, module).map_err(|Failure(exit, text)| match directory {
+        Some(directory) => Failure(exit, data::with_data_in(&text, &directory)),
+        None => Failure(exit, text),
+    }))
 }
 
 fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {

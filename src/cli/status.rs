@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
-use fogfun_advice::health::{HealthReport, Problem, THIS_BOARD, judge};
+use fogfun_advice::health::{HealthReport, Problem, THIS_BOARD, judge, results_waiting};
 use fogfun_advice::health_check;
 use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{StatusOutcome, readiness};
@@ -23,7 +23,7 @@ use fogfun_process::clock::{LocalTime, wall_ms};
 use fogfun_process::logger::printable;
 
 use self::all_values::print_all;
-use super::data::{addressed_as, with_data};
+use super::data::{addressed_as, with_data, with_data_in};
 use super::terminal::{BOLD, ColourMode, FAINT, RED, paint, put, size, wrap};
 use super::words::{bytes, clock, count, duration, grouped, is_or_are};
 use super::{Exit, Failure, arguments, ask, print};
@@ -64,6 +64,9 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let mut lines = answer_for_terminal(&report, &arguments.data, problems_max);
 
     let mut rows = rows(&status, is_running);
+    for (_, text) in &mut rows {
+        *text = with_data_in(text, &arguments.data);
+    }
     if !is_running {
         rows.push(("Storage", format!("not checked: {}", with_data("fogfun doctor", &arguments.data))));
     }
@@ -117,7 +120,7 @@ pub(super) fn answer(
             0 => format!("{mark} {line}"),
             _ => format!("{INDENT}{line}"),
         }));
-        let mut advice = wrap(problem.advice, width.saturating_sub(INDENT.len()));
+        let mut advice = wrap(&with_data_in(problem.advice, data), width.saturating_sub(INDENT.len()));
         // A command has its own line and is never wrapped, so that it can be copied.
         advice.extend(problem.command.as_deref().map(|command| with_data(command, data)));
         lines.extend(advice.iter().map(|line| format!("{INDENT}{}", paint(line.trim_end(), FAINT, colour))));
@@ -276,9 +279,6 @@ fn catch_up(status: &Status) -> Option<String> {
 }
 
 fn waiting(status: &Status) -> String {
-    let results = status.connectors().map(|connector| connector.outbox_entries).sum::<u64>()
-        + status.sum(|worker| worker.records_without_session)
-        + status.sum(|worker| worker.stopped.as_ref().map_or(0, |stopped| stopped.results));
     // While Flink's results are held back, the gateway's lag is left out, because it also counts test records
     // and Kafka's transaction markers.
     let reading =
@@ -287,7 +287,7 @@ fn waiting(status: &Status) -> String {
         (reading.filter_map(|connector| connector.lag).fold(0, u64::saturating_add), "record", " in Kafka"),
         (status.listener().map_or(0, |listener| listener.unacknowledged), "record", " to acknowledge"),
         (status.sum(|worker| worker.messages_waiting + worker.messages_unsent), "message", ""),
-        (results, "result", " to send"),
+        (results_waiting(status), "result", " to send"),
         (status.sum(|worker| worker.messages_delayed), "timer", ""),
         (
             letters_of(status, DeadLetterKind::Skipped),
@@ -402,6 +402,17 @@ mod tests {
         assert!(lines.iter().any(|line| line.contains("1 message waits for a/f")), "{lines:?}");
         let command = lines.iter().find(|line| line.contains("fogfun messages drop")).unwrap();
         assert!(!command.contains("Add the function"), "{command}");
+    }
+
+    #[test]
+    fn a_command_within_an_advice_has_the_data_directory_and_stays_on_one_line() {
+        let letters = serde_json::json!([{ "of": "a/in", "kind": "reused", "letters": 10 }]);
+        let status = serde_json::json!({ "workers": [{ "dead_letter_piles": letters }] }).into();
+        for width in 20..100 {
+            let lines = answer(&judge(&status, 0), Path::new("my data"), 1, width, ColourMode::choose());
+            let command = "`fogfun dlq retry --reason reused --yes --data 'my data'`";
+            assert!(lines.iter().any(|line| line.contains(command)), "{lines:?}");
+        }
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub(super) fn paint(text: &str, style: &str, colour: ColourMode) -> String {
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut used = 0;
-    for word in printable(text, &[]).split(' ') {
+    for word in words(&printable(text, &[])) {
         let length = word.chars().count();
         if used > 0 && used + 1 + length > width {
             lines.push(String::new());
@@ -80,6 +80,23 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
         used += length;
     }
     lines
+}
+
+/// Splits text at its blanks. A command in backticks counts as one word, so that it can be copied.
+fn words(text: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    let mut start = 0;
+    let mut is_in_command = false;
+    for (at, mark) in text.match_indices([' ', '`']) {
+        if mark == "`" {
+            is_in_command = !is_in_command && text[at..].starts_with("`fogfun ");
+        } else if !is_in_command {
+            words.push(&text[start..at]);
+            start = at + 1;
+        }
+    }
+    words.push(&text[start..]);
+    words
 }
 
 /// Truncates text to one line of at most `width` characters. Control characters are escaped.

@@ -58,10 +58,26 @@ pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<Stri
     late.retain(|it| it.kind == QueueKind::Results && it.length > FEW_RESULTS && it.age_ms >= GRACE_MS);
     let is_late = |egress: &ConnectorStatus| late.iter().any(|queue| queue.name == egress.name);
 
+    let is_slow = |it: &ConnectorStatus| {
+        has_lasted(it.unmoved_since_ms) || has_lasted(it.outrun_since_ms) || is_late(it)
+    };
     let mut connectors = status.connectors().filter(|connector| connector.flink.is_none());
-    let connector = connectors
-        .find(|it| has_lasted(it.unmoved_since_ms) || has_lasted(it.outrun_since_ms) || is_late(it))?;
+    let connector = connectors.find(|it| is_slow(it) || is_held_up(it))?;
     Some(format!("{} to send its results", connector.name))
+}
+
+/// Whether an egress's results wait for a failing peer, or none of them has left since the node's start. Ages
+/// begin at the start, so they do not reveal a backlog from before it.
+fn is_held_up(egress: &ConnectorStatus) -> bool {
+    let is_failing = egress.outbox_entries > 0 && !egress.problems.is_empty();
+    is_failing || egress.outbox_entries > FEW_RESULTS && egress.published == 0
+}
+
+/// Counts the results that are not sent yet, also those of egresses that are not running.
+pub fn results_waiting(status: &Status) -> u64 {
+    status.connectors().map(|connector| connector.outbox_entries).sum::<u64>()
+        + status.sum(|worker| worker.records_without_session)
+        + status.sum(|worker| worker.stopped.as_ref().map_or(0, |stopped| stopped.results))
 }
 
 fn check_commit(status: &Status, clock: &UnixTimeConverter) -> Option<Problem> {
@@ -198,11 +214,24 @@ mod tests {
 
     #[test]
     fn results_that_do_not_leave_a_connected_egress_are_a_stall() {
-        let since = |ms: u64| judged(json!({}), json!({ "outbox_entries": 3, "unmoved_since_ms": ms }));
+        let since = |ms: u64| {
+            judged(json!({}), json!({ "outbox_entries": 3, "published": 1, "unmoved_since_ms": ms }))
+        };
         assert_eq!(since(99_000).headline, "All is well");
         assert_eq!(since(90_000).headline, "Running, and waiting for a/out to send its results");
         assert_eq!(since(70_000).headline, STALLED);
         assert_eq!(since(70_000).problems[0].text, "a/out sends no results, although 3 wait");
+    }
+
+    #[test]
+    fn a_backlog_from_before_the_start_and_a_failing_peer_are_mentioned_at_once() {
+        let restarted = json!({ "outbox_entries": 300, "unmoved_since_ms": 100_000 });
+        let problems = json!([{ "kind": "http-failing", "since_ms": 100_000 }]);
+        let failing = json!({ "outbox_entries": 1, "published": 9, "problems": problems });
+        for egress in [restarted, failing] {
+            let headline = judged(json!({}), egress).headline;
+            assert_eq!(headline, "Running, and waiting for a/out to send its results");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use fogfun_mqtt::config::{Protocol, Qos, Role, SessionConfig};
 
 use super::examine::StorageMeasurements;
 use crate::cli::check_result::CheckResult;
-use crate::cli::data::with_data;
+use crate::cli::data::{with_data, with_data_in};
 
 /// `doctor` warns if the median sync takes longer, in microseconds. SD cards of class A1 take 5 to 30 ms.
 const SYNC_MEDIAN_US_MAX: u64 = 50_000;
@@ -132,9 +132,10 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Check
         .into_iter()
         .filter(|problem| problem.kind != AlarmKind::Disconnected);
     found.extend(problems.map(|problem| {
+        let advice = with_data_in(problem.advice, data);
         let advice = match problem.command {
-            Some(command) => format!("{} `{}`", problem.advice, with_data(&command, data)),
-            None => problem.advice.to_owned(),
+            Some(command) => format!("{advice} `{}`", with_data(&command, data)),
+            None => advice,
         };
         let check = problem.kind.as_str();
         match problem.kind {

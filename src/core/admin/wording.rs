@@ -11,12 +11,64 @@ pub fn with_data(command: &str, data: &Path) -> String {
     }
 }
 
-/// Adds `--data` to each `fogfun doctor --accept` that the text advises, so that the operator can copy the
-/// command.
+/// Adds `--data` to each command that the text advises, so that the operator can copy it.
 pub fn with_data_in(text: &impl ToString, data: &Path) -> String {
-    const ACCEPT: &str = "fogfun doctor --accept";
-    text.to_string().replace(&format!("`{ACCEPT}`"), &format!("`{}`", with_data(ACCEPT, data)))
+    complete_commands(&text.to_string(), |command| with_data(command, data))
 }
+
+/// Applies `complete` to each command in backticks that works on this node's data, and does not name it yet.
+///
+/// An advice marks a command for another machine by the words that follow it: see `ELSEWHERE`.
+pub fn complete_commands(text: &str, complete: impl Fn(&str) -> String) -> String {
+    let mut completed = String::new();
+    let mut rest = text;
+    while let Some(start) = rest.find("`fogfun ")
+        && let Some((command, after)) = rest[start + 1..].split_once('`')
+    {
+        completed.push_str(&rest[..=start]);
+        let is_elsewhere = ELSEWHERE.iter().any(|words| after.starts_with(words));
+        if lacks_data(command) && !is_elsewhere {
+            completed.push_str(&complete(command));
+        } else {
+            completed.push_str(command);
+        }
+        completed.push('`');
+        rest = after;
+    }
+    completed + rest
+}
+
+fn lacks_data(command: &str) -> bool {
+    let arguments = command.strip_prefix("fogfun ").unwrap_or(command);
+    let names_node = arguments.split(' ').any(|word| word == "--data" || word == "--on");
+    !names_node && COMMANDS_WITH_DATA.iter().any(|name| arguments.starts_with(name))
+}
+
+/// The words with which an advice says that its command is for another machine.
+const ELSEWHERE: [&str; 3] = [" there", " at the site", " on "];
+
+/// The commands that read or change a data directory. `passwd` is left out, because its advice may concern
+/// the listener's users, who are in a file of their own.
+const COMMANDS_WITH_DATA: [&str; 18] = [
+    "call",
+    "cluster add",
+    "cluster hand-over",
+    "cluster recover",
+    "cluster remove",
+    "cluster status",
+    "dlq",
+    "doctor",
+    "flink",
+    "messages",
+    "sites",
+    "snapshot create",
+    "snapshot restore",
+    "state",
+    "status",
+    "timers",
+    "top",
+    "why",
+];
 
 /// Returns `word`, quoted for a shell if necessary.
 pub fn shell_quoted(word: &str) -> String {
@@ -78,6 +130,23 @@ mod tests {
     fn only_one_is_singular() {
         for (number, expected) in [(0, "0 boards are"), (1, "1 board is"), (1_001, "1,001 boards are")] {
             assert_eq!(format!("{} {}", count(number, "board"), is_or_are(number)), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_commands_for_this_nodes_data_get_its_directory() {
+        let with = |text: &str| with_data_in(&text, Path::new("/d"));
+        assert_eq!(
+            with("A stray ` and `fogfun why`, or `fogfun dlq list --reason id`."),
+            "A stray ` and `fogfun why --data /d`, or `fogfun dlq list --reason id --data /d`."
+        );
+        for text in [
+            "`fogfun check`, `fogfun cluster key FILE` and `journalctl -k`",
+            "`fogfun state list --data DIRECTORY` or `fogfun status --on attic`",
+            "`fogfun status` at the site, `fogfun dlq list` there, or `fogfun status` on that board",
+            "cut off: `fogfun status",
+        ] {
+            assert_eq!(with(text), text);
         }
     }
 

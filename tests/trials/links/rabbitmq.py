@@ -58,6 +58,6 @@ with Bed() as bed:
     claim("20 commands have arrived in order, after a forbidden result of another output")
 
     status = node.ask("status")
-    assert "1 message of home/debug.id is set aside" in status, status
+    assert "1 dead letter of home/debug.id" in status, status
     assert "another client" not in (status + node.log()).lower()
     claim(f"the forbidden result is a dead letter, and status says:\n{status}")
