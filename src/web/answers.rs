@@ -39,7 +39,11 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> 
             let timers: Vec<Value> = timers.iter().map(|entry| timer(entry, clock)).collect();
             Ok(json!({ "timers": timers, "next": next }))
         }
-        AdminReply::DeadLetters { letters, next } => {
+        AdminReply::DeadLetters { mut letters, next } => {
+            if let AdminRequest::DeadLetterNewest { entries_max, .. } = request {
+                letters.sort_by(|one, other| other.recency().cmp(&one.recency()));
+                letters.truncate(*entries_max as usize);
+            }
             let letters: Vec<Value> = letters.iter().map(|entry| letter(entry, clock)).collect();
             Ok(json!({ "letters": letters, "next": next }))
         }
@@ -109,6 +113,7 @@ pub fn class(declared: &Declarations, function_type: &str, units: &UnitsByTopic)
         let mut described = columns::field(field, units);
         let choices = declared.choices(function_type, field);
         described["choices"] = choices.map(|choices| choices.iter().map(choice).collect::<Vec<_>>()).into();
+        described["allows_none"] = declared.allows_none(function_type, field).into();
         described
     };
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
@@ -342,6 +347,7 @@ fn group(group: &DeadLetterGroup, clock: CurrentTime) -> Value {
         "count": group.count,
         "first_ms": clock.wall(group.first_at_ms),
         "last_ms": clock.wall(group.last_at_ms),
+        "order": group.last_at_ms,
         "hint": DeadLetterKind::from_keyword(&group.kind).and_then(hint),
         "newest": shown(&group.value),
     })
@@ -351,11 +357,12 @@ fn group(group: &DeadLetterGroup, clock: CurrentTime) -> Value {
 fn hint(kind: DeadLetterKind) -> Option<&'static str> {
     match kind {
         DeadLetterKind::NotUtf8 | DeadLetterKind::NotJson | DeadLetterKind::NotNumber => Some(
-            "The payload does not match the `format` in module.yaml. Change the format or the device, then send them again.",
+            "The payload has another format than the application expects on this topic. Correct the \
+                application and send them again, or correct the device and drop them.",
         ),
         DeadLetterKind::Topic | DeadLetterKind::Id => Some(
-            "module.yaml does not map these messages to a function and an id. Fix it, then send them \
-                again.",
+            "The application finds no function or no id for these messages. Correct its topic or its `id` \
+                and send them again, or correct the device and drop them.",
         ),
         DeadLetterKind::Reused => Some(
             "Send them again if they are new messages, as after a restart of the device's counter. Drop them \

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::Status;
 use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, FUNCTION_PREFIX, INGRESS_PREFIX};
+use fogfun_core::admin::wording::count;
 use fogfun_core::connector::ConnectorConfig as _;
+use fogfun_core::connector::id::{IdPart, IdSource};
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_module::Application;
@@ -121,7 +123,8 @@ pub fn first_message(application: &Application) -> Option<String> {
     })
 }
 
-/// Returns the topics of all MQTT ingresses, each with an example and the function types that it goes to.
+/// Returns the topics of all MQTT ingresses, each with an example, the function types that it goes to, and
+/// the form of its ids.
 pub fn topics(application: &Application) -> Value {
     let mut topics = Vec::new();
     for session in application.mqtt() {
@@ -129,10 +132,27 @@ pub fn topics(application: &Application) -> Value {
         for subscription in subscriptions {
             let pattern = &subscription.pattern;
             let types: Vec<_> = subscription.targets.iter().map(|target| target.as_str()).collect();
-            topics.push(json!({ "topic": pattern.text, "example": pattern.example(), "types": types }));
+            let id = id_template(&subscription.id);
+            topics.push(
+                json!({ "topic": pattern.text, "example": pattern.example(), "types": types, "id": id }),
+            );
         }
     }
     json!({ "topics": topics })
+}
+
+/// Writes how an id is made of a topic, such as `{floor}-{room}`. `None` if the topic does not decide the id.
+fn id_template(source: &IdSource) -> Option<String> {
+    let write = |part: &IdPart| match part {
+        IdPart::Text(text) => Some(text.clone()),
+        IdPart::Capture(name) => Some(format!("{{{name}}}")),
+        IdPart::JsonPointer(_) => None,
+    };
+    match source {
+        IdSource::Capture(name) => Some(format!("{{{name}}}")),
+        IdSource::Template(parts) => parts.iter().map(write).collect(),
+        IdSource::JsonPointer(_) | IdSource::Property(_) | IdSource::None => None,
+    }
 }
 
 /// Message counts by source and destination.
@@ -234,7 +254,7 @@ pub(crate) fn flow(
 fn function_problem(status: &Status, function_type: &str) -> Option<String> {
     let mut functions = status.functions().filter(|function| function.function_type == function_type);
     let fails = functions.any(|function| function.ids_failing > 0);
-    if fails { Some("fails".to_owned()) } else { set_aside(status, function_type) }
+    if fails { Some("fails".to_owned()) } else { dead_letters(status, function_type) }
 }
 
 fn with_lag(status: &Status, place: &FlowBox) -> Option<String> {
@@ -252,7 +272,7 @@ fn session_problem(status: &Status, name: &str) -> Option<String> {
         Some(connector) => {
             Some(if connector.peer.is_some() { "unreachable" } else { "broker offline" }.to_owned())
         }
-        None => set_aside(status, name).or_else(|| {
+        None => dead_letters(status, name).or_else(|| {
             let connector = status.connectors().find(|connector| connector.name == name)?;
             let words = if connector.calls_function {
                 "calls fail"
@@ -266,9 +286,9 @@ fn session_problem(status: &Status, name: &str) -> Option<String> {
     }
 }
 
-fn set_aside(status: &Status, of: &str) -> Option<String> {
+fn dead_letters(status: &Status, of: &str) -> Option<String> {
     let letters: u64 = status.dead_letters().filter(|group| group.of == of).map(|group| group.letters).sum();
-    (letters > 0).then(|| format!("{letters} set aside"))
+    (letters > 0).then(|| count(letters, "dead letter"))
 }
 
 #[cfg(test)]

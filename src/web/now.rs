@@ -1,16 +1,17 @@
 //! The page's overview (`/v1/now`), made from the status and the samples of the last ten minutes.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::path::Path;
 
-use fogfun_advice::health::{HealthReport, Problem, judge};
+use fogfun_advice::health::{HealthReport, Problem, judge, results_waiting};
 use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
 use fogfun_core::admin::Histogram;
 use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, HTTP_NAME, INGRESS_PREFIX};
-use fogfun_core::admin::wording::with_data;
-use fogfun_core::admin::{ListenerStatus, Status, TimerEntry};
+use fogfun_core::admin::wording::{with_data, with_data_in};
+use fogfun_core::admin::{ListenerStatus, QueueKind, QueueStatus, Status, TimerEntry};
 use fogfun_mqtt::near_miss::is_near_miss;
 use serde_json::{Value, json};
 
@@ -104,7 +105,6 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
     all_flows.extend(flows(status));
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
-    let is_untouched = totals(status) == [0, 0];
 
     let HealthReport { headline, mut problems } = judge(status, clock.wall_ms);
     for command in problems.iter_mut().filter_map(|problem| problem.command.as_mut()) {
@@ -118,8 +118,8 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "time_ms": clock.wall_ms,
         "started_ms": clock.wall_ms.saturating_sub(*uptime_ms),
         "headline": headline,
-        "needs": problems.iter().map(with_headline).collect::<Vec<_>>(),
-        "try": if is_untouched { *first_message } else { None },
+        "needs": problems.iter().map(|problem| need(problem, data)).collect::<Vec<_>>(),
+        "try": if is_untouched(status, id_counts) { *first_message } else { None },
         "rates": { "step_ms": SAMPLE_MS, "in": history.rates(0), "out": history.rates(1) },
         "flow": flow(places, id_counts, status, &all_flows, history.flows.front()),
         "classes": id_counts.classes,
@@ -130,6 +130,8 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "sites": sites::summarise(status).map(|sites| sites::summary(&sites)),
         "timers_count": status.sum(|worker| worker.messages_delayed),
         "waiting_count": status.sum(|worker| worker.messages_waiting),
+        "results": result_queues(status),
+        "results_count": results_waiting(status),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
         "is_on_flink": status.is_on_flink(),
         "card": {
@@ -147,11 +149,30 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
     })
 }
 
-fn with_headline(problem: &Problem) -> Value {
+/// Whether the node has had no message since its start, and stores nothing of an earlier one.
+fn is_untouched(status: &Status, id_counts: &IdCounts) -> bool {
+    let stored = status.sum(|worker| worker.messages_waiting + worker.messages_delayed + worker.dead_letters);
+    let has_ids = id_counts.by_function.values().any(|count| *count > 0);
+    totals(status) == [0, 0] && stored == 0 && results_waiting(status) == 0 && !has_ids
+}
+
+/// Lists the egresses at which results wait, the longest wait first.
+fn result_queues(status: &Status) -> Vec<Value> {
+    let mut queues = status.queues();
+    queues
+        .retain(|queue| matches!(queue.kind, QueueKind::Results | QueueKind::Questions) && queue.length > 0);
+    queues.sort_by_key(|queue| Reverse(queue.age_ms));
+    let shown =
+        |queue: &QueueStatus| json!({ "name": queue.name, "count": queue.length, "age_ms": queue.age_ms });
+    queues.iter().map(shown).collect()
+}
+
+fn need(problem: &Problem, data: &Path) -> Value {
     let (headline, detail) = headline::split(&problem.text);
     let mut shown = json!(problem);
     shown["headline"] = json!(headline);
     shown["detail"] = json!(detail);
+    shown["advice"] = with_data_in(&problem.advice, data).into();
     shown
 }
 
@@ -298,6 +319,15 @@ mod tests {
             let status = json!({ "workers": [{ "sessions": [gateway] }] }).into();
             assert_eq!(now_json(&status, &MessageCountHistory::default())["is_on_flink"], is_on_flink);
         }
+    }
+
+    #[test]
+    fn a_node_that_stores_ids_or_results_does_not_wait_for_a_first_message() {
+        let ids = IdCounts { by_function: [("a/f".to_owned(), 307)].into(), ..IdCounts::default() };
+        let backlog = json!({ "workers": [{ "sessions": [{ "outbox_entries": 300 }] }] }).into();
+        assert!(is_untouched(&Status::default(), &IdCounts::default()));
+        assert!(!is_untouched(&Status::default(), &ids));
+        assert!(!is_untouched(&backlog, &IdCounts::default()));
     }
 
     #[test]

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 
 pub struct RetainedQuery {
     pub text: Option<String>,
+    /// Asks only for the value of this topic, which is then not shortened.
+    pub topic: Option<String>,
     pub after: Option<String>,
     pub entries_max: u32,
 }
@@ -18,6 +20,7 @@ pub struct RetainedSearch {
     text: String,
     /// The wanted text as a topic filter, such as `relay/#`, if it is a valid one.
     filter: Option<TopicPattern>,
+    topic: Option<String>,
     entries_max: usize,
     /// The node's runtime time, by which values expire.
     now_ms: u64,
@@ -28,12 +31,12 @@ pub struct RetainedSearch {
 
 impl RetainedSearch {
     pub fn new(query: RetainedQuery, now_ms: u64) -> Self {
-        let text = query.text.unwrap_or_default();
+        let text = query.text.as_deref().unwrap_or_default().trim();
         let has_wildcard = text.contains(['+', '#']);
-        let filter = if has_wildcard { TopicPattern::parse(text.trim()).ok() } else { None };
+        let filter = if has_wildcard { TopicPattern::parse(text).ok() } else { None };
         let text = text.to_lowercase();
-        let entries_max = query.entries_max as usize;
-        Self { text, filter, entries_max, now_ms, found: Vec::new(), after: query.after }
+        let entries_max = if query.topic.is_some() { 1 } else { query.entries_max as usize };
+        Self { text, filter, topic: query.topic, entries_max, now_ms, found: Vec::new(), after: query.after }
     }
 
     pub fn after(&self) -> Option<String> {
@@ -49,7 +52,10 @@ impl RetainedSearch {
                 continue;
             }
 
-            let value = shown(&AdminValue::short("", retained.payload));
+            let value = match self.topic {
+                Some(_) => shown(&AdminValue::new("", retained.payload)),
+                None => shown(&AdminValue::short("", retained.payload)),
+            };
             self.found.push(json!({ "topic": AdminValue::beginning(retained.topic), "value": value }));
             if self.found.len() == self.entries_max {
                 self.after = Some(retained.cursor());
@@ -68,6 +74,10 @@ impl RetainedSearch {
     }
 
     fn matches(&self, retained: &StoredRetained<'_>) -> bool {
+        if let Some(topic) = &self.topic {
+            return *topic == AdminValue::beginning(retained.topic);
+        }
+
         let has_text = |text: &str| text.to_lowercase().contains(&self.text);
         let is_in_value = || str::from_utf8(retained.payload).is_ok_and(has_text);
         has_text(retained.topic)

@@ -68,7 +68,8 @@ pub struct StateAddress {
 
 /// A state's new value, as the operator typed it.
 pub struct StateChange {
-    pub text: String,
+    /// `None` sets a field of a class to `None`.
+    pub text: Option<String>,
     pub typename: Option<String>,
     /// The value that the operator saw before editing.
     pub was: Option<String>,
@@ -113,7 +114,12 @@ impl Route {
             ("GET", ["programs"]) => Self::Programs,
             ("GET", ["retained"]) => {
                 let (after, entries_max) = query.page()?;
-                Self::Retained(RetainedQuery { text: query.text("find"), after, entries_max })
+                Self::Retained(RetainedQuery {
+                    text: query.text("find"),
+                    topic: query.text("topic"),
+                    after,
+                    entries_max,
+                })
             }
             ("GET", ["clients"]) => {
                 let (after, entries_max) = query.page()?;
@@ -169,6 +175,10 @@ impl Route {
             ("POST", ["records"]) => Self::Admin(record(body)?),
             ("POST", ["timers", "cancel"]) => Self::Admin(timer_cancellation(body)?),
             ("GET", ["dead-letters"]) => Self::DeadLetters,
+            ("GET", ["dead-letters", group]) if query.number::<u32>("newest")? == Some(1) => {
+                let (_, entries_max) = query.page()?;
+                Self::Admin(AdminRequest::DeadLetterNewest { group: (*group).to_owned(), entries_max })
+            }
             ("GET", ["dead-letters", group]) => {
                 let letters =
                     DeadLetterFilter { group: Some((*group).to_owned()), ..DeadLetterFilter::default() };
@@ -223,9 +233,10 @@ impl StateChange {
     fn read(body: &[u8]) -> Result<Self, ErrorResponse> {
         let body = object(body)?;
         let text = |name: &str| body[name].as_str().map(str::to_owned);
-        let new =
-            text("text").ok_or_else(|| bad("the body needs the new value: {\"text\": \"42\"}".to_owned()))?;
-        Ok(Self { text: new, typename: text("type"), was: text("was") })
+        if !body.get("text").is_some_and(|new| new.is_string() || new.is_null()) {
+            return Err(bad("the body needs the new value: {\"text\": \"42\"}".to_owned()));
+        }
+        Ok(Self { text: text("text"), typename: text("type"), was: text("was") })
     }
 }
 
@@ -261,7 +272,8 @@ fn record(body: &[u8]) -> Result<AdminRequest, ErrorResponse> {
         return Err(bad(r#"the body needs a record: {"topic": "home/hall", "payload": "21.5"}"#.to_owned()));
     };
     check_topic_name(topic).map_err(|error| bad(error.to_string()))?;
-    Ok(AdminRequest::RecordSend { topic: topic.to_owned(), payload: payload.to_owned() })
+    let receiver = body["receiver"].as_str().map(str::to_owned);
+    Ok(AdminRequest::RecordSend { topic: topic.to_owned(), payload: payload.to_owned(), receiver })
 }
 
 fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, ErrorResponse> {

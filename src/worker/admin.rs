@@ -38,6 +38,7 @@ mod letter_commands;
 mod letters;
 mod set;
 mod show;
+mod test_records;
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn handle_admin(&mut self, now: Instant, request: u64, admin_request: AdminRequest) {
@@ -141,9 +142,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 let is_bound = self.config.index.0 == 0 && self.config.application.binds(&function_type);
                 Ok(AdminReply::Done { count: is_bound.into() })
             }
-            AdminRequest::RecordSend { topic, payload } => {
-                self.check_takes_messages()?;
-                Ok(AdminReply::Done { count: self.send_test_record(now, &topic, payload.as_bytes()) })
+            AdminRequest::RecordSend { topic, payload, receiver } => {
+                self.send_record(now, &topic, &payload, receiver.as_deref())
             }
             AdminRequest::Migrate { migration } => {
                 self.with_migrator(now, |migrator, context| migrator.begin(context, migration))
@@ -160,6 +160,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.letters().list(&letters, &cursor(after)?, count(entries_max))
             }
             AdminRequest::DeadLetterGroups => self.letters().group(&self.dead_letters),
+            AdminRequest::DeadLetterNewest { group, entries_max } => {
+                self.letters().newest(&self.dead_letters, &group, count(entries_max))
+            }
             AdminRequest::DeadLetterCount { letters } => {
                 self.run_letter_command(now, LetterAction::Count, &letters)
             }

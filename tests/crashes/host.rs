@@ -72,7 +72,8 @@ fn a_second_sigterm_ends_at_once() {
     // A stop waits for open handshakes. The result that is made after the freeze can get no answer, whereas
     // the answer to an earlier one may be in the socket already.
     rig.broker.freeze();
-    let record = AdminRequest::RecordSend { topic: "in/a".to_owned(), payload: "2".to_owned() };
+    let record =
+        AdminRequest::RecordSend { topic: "in/a".to_owned(), payload: "2".to_owned(), receiver: None };
     admin::ask(&rig.node.data(), &record).unwrap().expect("the node runs");
     wait_until("the broker owes an answer", WAIT_MAX, || results_in_flight(&rig.node.status().0) > 0);
 

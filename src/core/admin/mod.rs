@@ -147,12 +147,15 @@ pub enum AdminRequest {
     TimerCancel { function_type: String, id: String, key: String },
     /// Returns the count 1 if the function type is bound, and 0 otherwise.
     Binds { function_type: String },
-    /// Injects a record into each ingress that subscribes to its topic, and counts those ingresses.
-    RecordSend { topic: String, payload: String },
+    /// Injects a record into each ingress that subscribes to its topic, and counts those ingresses. With a
+    /// `receiver`, an address `namespace/name/id`, the record is sent only if it reaches that id.
+    RecordSend { topic: String, payload: String, receiver: Option<String> },
     /// Lists dead letters in key order.
     DeadLetterList { letters: DeadLetterFilter, after: Option<String>, entries_max: u32 },
     /// Summarises the newest dead letters by cause.
     DeadLetterGroups,
+    /// Lists the newest dead letters of one such summary, up to `entries_max` from each worker, in key order.
+    DeadLetterNewest { group: String, entries_max: u32 },
     /// Counts dead letters.
     DeadLetterCount { letters: DeadLetterFilter },
     /// Resends as many dead letters as there is room for, per address in the order in which they failed.
@@ -218,6 +221,7 @@ impl AdminRequest {
             Self::Status | Self::StateList { .. } | Self::StateGet { .. } => true,
             Self::IdList { .. } | Self::Why { .. } | Self::Timers { .. } => true,
             Self::DeadLetterList { .. } | Self::DeadLetterGroups | Self::DeadLetterCount { .. } => true,
+            Self::DeadLetterNewest { .. } => true,
             Self::StateSet { .. } | Self::StateDelete { .. } => false,
             Self::Migrate { migration } => migration.action == Action::Count,
             Self::MigrationProgress | Self::StoredStates { .. } => true,
@@ -402,4 +406,11 @@ pub struct DeadLetterEntry {
     /// Runtime time of the last failed attempt, in milliseconds.
     pub at_ms: u64,
     pub value: AdminValue,
+}
+
+impl DeadLetterEntry {
+    /// Is greater for a newer letter. Within one millisecond, the keys of an address are in that order.
+    pub fn recency(&self) -> (u64, &str) {
+        (self.at_ms, &self.key)
+    }
 }

@@ -184,6 +184,7 @@ mod tests {
             AdminRequest::MigrationProgress,
             AdminRequest::StoredStates { after: Some(text("k")) },
             AdminRequest::DeadLetterGroups,
+            AdminRequest::DeadLetterNewest { group: text("0f"), entries_max: 1 },
             AdminRequest::StateGet { function_type: text("a/b"), id: text("1"), name: text("n") },
             AdminRequest::StateSet {
                 function_type: text("a/b"),
@@ -222,7 +223,11 @@ mod tests {
             AdminRequest::RetainedList { after: Some(text("k")) },
             AdminRequest::ClientList { clients: ClientQuery::default() },
             AdminRequest::Binds { function_type: text("a/f") },
-            AdminRequest::RecordSend { topic: text("a/1"), payload: text("21") },
+            AdminRequest::RecordSend {
+                topic: text("a/1"),
+                payload: text("21"),
+                receiver: Some(text("a/f/1")),
+            },
             AdminRequest::MessageSetAside { function_type: text("a/f") },
             AdminRequest::MessageCount { function_type: text("a/b"), id: None },
             AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },

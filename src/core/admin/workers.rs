@@ -64,6 +64,7 @@ impl AdminRequest {
             | Self::RecordSend { .. }
             | Self::DeadLetterList { .. }
             | Self::DeadLetterGroups
+            | Self::DeadLetterNewest { .. }
             | Self::DeadLetterCount { .. }
             | Self::DeadLetterRetry { .. }
             | Self::DeadLetterDrop { .. }
@@ -115,6 +116,7 @@ impl AdminRequest {
             | Self::Binds { .. }
             | Self::RecordSend { .. }
             | Self::DeadLetterGroups
+            | Self::DeadLetterNewest { .. }
             | Self::DeadLetterCount { .. }
             | Self::DeadLetterRetry { .. }
             | Self::DeadLetterDrop { .. }

@@ -105,6 +105,7 @@ impl MovePhase {
             | Binds { .. }
             | DeadLetterList { .. }
             | DeadLetterGroups
+            | DeadLetterNewest { .. }
             | DeadLetterCount { .. }
             | DeadLetterDrop { .. }
             | DeadLetterAdd { .. }

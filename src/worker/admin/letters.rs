@@ -119,6 +119,32 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
         Ok(AdminReply::DeadLetterGroups { groups: groups.into_values().collect() })
     }
 
+    /// Lists the newest letters of one of the groups that [`Self::group`] returns.
+    pub(super) fn newest(
+        &self,
+        dead_letters: &DeadLetters,
+        group: &str,
+        entries_max: usize,
+    ) -> Result<AdminReply, TaskError> {
+        let cause = parse_cause(group)?;
+        let mut letters = Vec::<DeadLetterEntry>::new();
+        for key in dead_letters.newest_keys(GROUPED_MAX, self.storage) {
+            let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
+            let Some(dead) = unless_damaged(self.read(&key))?.flatten() else { continue };
+            if cause_of(self.application, function_type, id, &dead) != cause {
+                continue;
+            }
+
+            let letter = shown(&key, [function_type, id], dead);
+            let position = letters.partition_point(|listed| listed.recency() > letter.recency());
+            letters.insert(position, letter);
+            letters.truncate(entries_max);
+        }
+
+        letters.sort_by(|one, other| one.key.cmp(&other.key));
+        Ok(AdminReply::DeadLetters { letters, next: None })
+    }
+
     /// Visits, in key order, this worker's dead letters after `after` whose keys may match.
     fn scan(
         &self,
@@ -188,10 +214,7 @@ impl<'a> ParsedLetterFilter<'a> {
             }
         }
         let group = exact.as_deref().and_then(group_of).or_else(|| id.map(KeyGroup::from_id));
-        let number = |text: &str| {
-            u64::from_str_radix(text, 16).map_err(|_| TaskError::Refused(format!("`{text}` is not a group")))
-        };
-        let letter_group = letter_group.as_deref().map(number).transpose()?;
+        let letter_group = letter_group.as_deref().map(parse_cause).transpose()?;
         Ok(Self { key: exact, group, function_type, id, reason: reason.as_deref(), letter_group })
     }
 
@@ -267,7 +290,7 @@ fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLe
 }
 
 /// Function type and id of `namespace/name/id`; the id may hold slashes.
-fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
+pub(super) fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
     let mut slashes = text.match_indices('/');
     match (slashes.next(), slashes.next()) {
         (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
@@ -285,6 +308,11 @@ fn cause_of(application: &dyn Wiring, function_type: &str, id: &str, dead: &Dead
     let topic = pattern.as_deref().or(dead.letter.topic()).unwrap_or_default();
     let parts = [function_type, connector, topic, &common_reason(&dead.reason, id)];
     parts.iter().fold(0, |hash, part| xxh3_64_with_seed(part.as_bytes(), hash))
+}
+
+/// Reads the key of a [`DeadLetterGroup`], which is the hash of its cause.
+fn parse_cause(text: &str) -> Result<u64, TaskError> {
+    u64::from_str_radix(text, 16).map_err(|_| TaskError::Refused(format!("`{text}` is not a group")))
 }
 
 /// The topic pattern of module.yaml that matches a dead letter's topic.

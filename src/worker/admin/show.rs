@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use embassy_time::Instant;
-use fogfun_core::admin::{AdminReply, AdminValue, IdCalls, TimerEntry, WaitingEntry};
+use fogfun_core::admin::{AdminReply, AdminValue, IdCalls, TimerEntry, WaitingEntry, wording};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -121,7 +121,7 @@ pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Opti
     });
     match (status, letters) {
         (Some(status), _) => Some(status.to_owned()),
-        (None, Some(letters)) => Some(format!("{letters} set aside")),
+        (None, Some(letters)) => Some(wording::count(letters, "dead letter")),
         (None, None) => None,
     }
 }

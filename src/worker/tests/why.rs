@@ -82,7 +82,7 @@ fn an_id_that_fails_says_so_and_what_waits() {
     bench.settle();
     let given_up = why(&mut bench, "x");
     assert_eq!(given_up.last_at_ms, Some(bench.now.as_millis()));
-    assert_eq!(given_up.trouble.as_deref(), Some("1 set aside"));
+    assert_eq!(given_up.trouble.as_deref(), Some("1 dead letter"));
 }
 
 #[test]
@@ -206,6 +206,26 @@ fn dead_letters_of_one_reason_are_one_group_that_can_be_sent_again() {
     let dropped = asked(&mut bench, None, AdminRequest::DeadLetterDrop { letters });
     assert_eq!(dropped, AdminReply::Done { count: 3 });
     assert_eq!(groups(&mut bench), found[1..]);
+}
+
+#[test]
+fn the_newest_dead_letters_of_a_group_are_listed_whatever_their_ids() {
+    let mut bench = bench(1);
+    let ids = ["e", "b", "g", "a", "f", "c", "d"];
+    for (id, why) in ids.map(|id| (id, "fail price")).into_iter().chain([("h", "fail time")]) {
+        send(&mut bench, id, why);
+        bench.pass_time(Duration::from_secs(1));
+        bench.settle();
+    }
+    let AdminReply::DeadLetterGroups { groups } = bench.ask_all(AdminRequest::DeadLetterGroups) else {
+        panic!("groups of dead letters")
+    };
+    let group = groups.into_iter().find(|group| group.reason == "price").unwrap().key;
+
+    let reply = bench.ask_all(AdminRequest::DeadLetterNewest { group, entries_max: 3 });
+    let AdminReply::DeadLetters { letters, .. } = reply else { panic!("{reply:?}") };
+    let listed: BTreeSet<_> = letters.iter().map(|letter| letter.id.as_str()).collect();
+    assert_eq!(listed, BTreeSet::from(["f", "c", "d"]));
 }
 
 #[test]

@@ -26,7 +26,7 @@ impl Declarations {
             return None;
         }
 
-        let shape = &self.classes[function_type]["fields"][field.state.as_str()]["type"];
+        let shape = self.shape(function_type, field);
         let is_optional = shape[0] == "optional";
         let (kind, parts) = if is_optional { &shape[1] } else { shape }.as_array()?.split_first()?;
 
@@ -42,12 +42,19 @@ impl Declarations {
             _ => return None,
         }
 
-        // The declared type leaves out a `None` that is the default.
-        let allows_none = is_optional || field.default.is_none();
-        if allows_none && choices.iter().all(|choice| !choice.value.is_null()) {
+        if self.allows_none(function_type, field) && choices.iter().all(|choice| !choice.value.is_null()) {
             choices.push(Choice::new(field, label_of(&Value::Null), &Value::Null));
         }
         Some(choices)
+    }
+
+    pub fn allows_none(&self, function_type: &str, field: &Field) -> bool {
+        // The declared type leaves out a `None` that is the default.
+        self.shape(function_type, field)[0] == "optional" || field.default.is_none()
+    }
+
+    fn shape(&self, function_type: &str, field: &Field) -> &Value {
+        &self.classes[function_type]["fields"][field.state.as_str()]["type"]
     }
 }
 

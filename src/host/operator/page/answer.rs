@@ -8,6 +8,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use fogfun_advice::sites;
 use fogfun_core::admin::objects::Declarations;
+use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallQuery, DeadLetterFilter, IdEntry, IncompleteReasons, LETTER_BATCH_PAUSE,
     StateFilter, TimerEntry,
@@ -58,7 +59,9 @@ const SECURITY: [(&str, &str); 4] = [
 
 pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming>) -> Response<ResponseBody> {
     let served = match shared.authenticator.authenticate(request.headers(), &shared.key).await {
-        Ok(login) => serve(shared, &login, &mut request).await,
+        Ok(login) => serve(shared, &login, &mut request)
+            .await
+            .map_err(|refusal| ErrorResponse::new(refusal.status, with_data_in(&refusal.text, &shared.data))),
         Err(LoginError::NeedsKey { id }) => serve_without_key(shared, &id, &request),
         Err(LoginError::Refused(refusal)) => Err(refusal),
     };

@@ -30,9 +30,15 @@ impl PageState {
         place: &StateAddress,
         change: StateChange,
     ) -> Result<Answer, ErrorResponse> {
-        let class = self.declarations().await.objects.remove(&place.function_type).unwrap_or_default();
+        let mut declared = self.declarations().await;
+        let class = declared.objects.remove(&place.function_type).unwrap_or_default();
         let has_type = |field: &Field| change.typename.as_ref().is_none_or(|given| *given == field.typename);
         let field = class.fields.iter().find(|field| field.state == place.name && has_type(field));
+        let allows_none = field.is_some_and(|field| declared.allows_none(&place.function_type, field));
+        if change.text.is_none() && !allows_none {
+            return Err(bad(format!("`{}` is not a field that allows `None`", place.name)));
+        }
+
         let stored = self.stored(place).await?;
         let held = stored.clone().or_else(|| field.and_then(Field::default_value));
         if change.was.is_some() && change.was != held.as_ref().and_then(text_of) {
@@ -42,8 +48,12 @@ impl PageState {
 
         // Have the object check the old value too, because it may have changed since it was read above.
         let expected = if change.was.is_some() { held.map(|value| value.bytes) } else { None };
-        let request =
-            ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
+        let state = place.name.clone();
+        let request = match change.text.clone() {
+            Some(text) => ObjectRequest::Correct { state, text, expected },
+            // No text stands for `None` in a field that takes any text.
+            None => ObjectRequest::Import { values: [(state, None)].into() },
+        };
         let answer = self.ask_object(&place.function_type, &place.id, request).await?;
         if let Some(why) = answer.unanswered {
             let (status, mut body) = self.set_field_directly(place, field, change, stored).await?;
@@ -67,14 +77,17 @@ impl PageState {
     ) -> Result<Answer, ErrorResponse> {
         // A `None` that is the default is never stored.
         let has_choices = matches!(field.kind, Kind::Bool | Kind::Choice | Kind::Enum);
-        if has_choices && field.default.is_none() && change.text == "null" {
+        let is_none = change.text.as_ref().is_none_or(|text| has_choices && text == "null");
+        if is_none && field.default.is_none() {
             return match self.ask(place.delete()).await? {
                 AdminReply::Error { text } => Err(bad(text)),
                 _ => Ok(changed(stored.as_ref(), None)),
             };
         }
 
-        field.check_text(&change.text).map_err(bad)?;
+        if let Some(text) = &change.text {
+            field.check_text(text).map_err(bad)?;
+        }
         let change = StateChange { typename: Some(field.typename.clone()), ..change };
         self.set_directly(place, change, stored).await
     }
@@ -91,7 +104,9 @@ impl PageState {
                 place.name
             )));
         };
-        let value = AdminValue::read(&change.text, &typename).map_err(|error| bad(error.to_string()))?;
+        // A field that allows `None` and has another default is stored as JSON.
+        let text = change.text.as_deref().unwrap_or("null");
+        let value = AdminValue::read(text, &typename).map_err(|error| bad(error.to_string()))?;
         let request = AdminRequest::StateSet {
             function_type: place.function_type.clone(),
             id: place.id.clone(),

@@ -215,3 +215,27 @@ fn status_advises_the_list_of_what_its_retry_sends_and_mentions_other_devices() 
     assert!(problem.advice.contains("several devices"), "{problem:?}");
     assert_eq!([till.list(reason("reused")).len(), till.retry(reason("reused")).len()], [20, 20]);
 }
+
+#[test]
+fn a_test_record_that_does_not_count_for_its_receiver_is_reported() {
+    let mut till = Till::new();
+    let mut send = |topic: &str, payload: &str| {
+        let receiver = Some("test/till/a".to_owned());
+        let request = AdminRequest::RecordSend { topic: topic.into(), payload: payload.into(), receiver };
+        till.bench.ask_all(request)
+    };
+    assert_eq!(send("till/a", &sale(1, 70)), AdminReply::Done { count: 1 });
+
+    for (topic, payload, expected) in [
+        ("till/a", sale(1, 70), "dropped as a repeat"),
+        ("till/a", sale(1, 74), "is reused with another payload"),
+        ("till/a", "{".to_owned(), "is a dead letter"),
+        ("till/a", String::new(), "is empty"),
+        ("till/b", sale(2, 70), "it would go to `b`"),
+        ("shop/a", sale(2, 70), "do not name `a`"),
+    ] {
+        let reply = send(topic, &payload);
+        assert!(matches!(&reply, AdminReply::Error { text } if text.contains(expected)), "{reply:?}");
+    }
+    assert_eq!(till.counted().len(), 1);
+}
