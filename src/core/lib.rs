@@ -32,6 +32,8 @@ pub mod state;
 #[doc(hidden)]
 pub mod support;
 #[doc(hidden)]
+pub mod token_bucket;
+#[doc(hidden)]
 pub mod watch;
 #[doc(hidden)]
 pub mod wiring;

@@ -35,11 +35,12 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ClockState, NodeStatus};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::state::epoch::{Epoch, EpochTimestamp};
+use fogfun_core::token_bucket::TokenBucket;
 use fogfun_store::{LogEntry, LogFill, StoreCommand, StoreEvent};
 use fogfun_worker::io::{Broadcast, ConnectorIndex, QUICK_CALL, WorkerActivity, WorkerIndex};
 pub use io::{CoordinatorInput, CoordinatorOutput};
+use pace::CutPacer;
 pub use pace::Pacing;
-use pace::{CutPacer, DeferrableEpochLimiter};
 use timeline::TimelineRecorder;
 pub use timeline::{CommitTimeline, CutWait};
 
@@ -84,7 +85,8 @@ pub struct EpochCoordinator {
     /// The changes of connectors' sessions that are not in the log yet: the newest one for each key.
     records: BTreeMap<Vec<u8>, PendingSessionEntry>,
     pace: CutPacer,
-    late_cuts: DeferrableEpochLimiter,
+    /// Every epoch that is written takes a token, but only deferrable epochs wait for one.
+    late_cuts: TokenBucket,
     timeline: TimelineRecorder,
     last_cut: Option<Instant>,
     last_sync: Option<Instant>,
@@ -158,7 +160,7 @@ impl EpochCoordinator {
             proposed: VecDeque::new(),
             records: BTreeMap::new(),
             pace: CutPacer::new(config.pacing, config.pause),
-            late_cuts: DeferrableEpochLimiter::new(config.late),
+            late_cuts: TokenBucket::for_late_writes(config.late),
             timeline: TimelineRecorder::default(),
             last_cut: None,
             last_sync: None,
@@ -300,7 +302,7 @@ impl EpochCoordinator {
         let due = match self.first_awaited_effect() {
             Some(first_awaited) => self.ripe_at(first_awaited),
             None if self.is_stamp_wanted => self.ripe_at(first_effect),
-            None => later(self.ripe_at(first_effect), (self.late_cuts.next_cut(), CutWait::Deferred)),
+            None => later(self.ripe_at(first_effect), (self.late_cuts.next_token(), CutWait::Deferred)),
         };
         Some(later(due, (rested, CutWait::Pause)))
     }
@@ -383,7 +385,7 @@ impl EpochCoordinator {
             return;
         }
         self.status.frames += 1;
-        self.late_cuts.on_frame(now);
+        self.late_cuts.take(now);
         // Stamp the log entry with the current time, not the time at which the epoch ended. A function may
         // have seen a later time meanwhile, and the stored time must not be earlier than that.
         let time = EpochTimestamp { runtime_ms: now.as_millis(), proven: self.proven };

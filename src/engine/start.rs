@@ -126,6 +126,7 @@ impl EngineConfig {
             sessions: self.is_served.then_some(sessions),
             is_log_full: self.is_served && recovered.log == LogFill::Full,
             features: self.features,
+            late: self.late,
         };
 
         let awaits_downtime = self.is_served && recovered.time.proven.is_some();

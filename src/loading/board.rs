@@ -32,8 +32,8 @@ pub(crate) fn fit_to_hardware(name: &str, mut board: BoardProfile, data: &Path) 
     let late_ms = board.late_cut_ms();
     if late_ms > 0 {
         log::info!(
-            "late commits are on: a crash can lose the last {late_ms} ms of QoS 0 records that caused no \
-             result"
+            "late commits are on: a crash can lose the last {late_ms} ms of QoS 0 records that caused \
+             nothing but readings"
         );
     }
     board

@@ -14,7 +14,7 @@ use fogfun_core::connector::io::{
 use fogfun_core::connector::shared_session::{EgressOrderingKey, OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
     AllConfigs, BrokerAddress, Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart,
-    MemoryUse, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
+    MemoryUse, OutboxPolicy, OutgoingValue, SendError, WorkerApi, outlasts_late_commit,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -26,7 +26,7 @@ use smol_str::SmolStr;
 
 use super::client::session::{RecoveredSession, RefusalScope, Session, SessionOutput};
 use super::config::{Role, SessionConfig};
-use super::home_assistant::is_birth;
+use super::home_assistant::{is_birth, is_measurement};
 use super::listener::record::POSTED_TYPES;
 use super::publish::{OutboxRecord, ReceivedPublish};
 
@@ -126,6 +126,23 @@ impl ConnectorConfig for SessionConfig {
 
     fn follows_clock(&self) -> bool {
         self.give_up_after().is_some()
+    }
+
+    /// Measurements for Home Assistant are readings, unless the application itself subscribes to them.
+    fn takes_readings(&self, module: &[Arc<dyn ConnectorConfig>]) -> bool {
+        let Role::Egress(egress) = &self.role else { return false };
+        let Some(topic) = &egress.topic else { return false };
+        let is_sensor = !egress.home_assistant.is_empty() && egress.home_assistant.iter().all(is_measurement);
+        // A burst of readings would take the turns that the session's commands need.
+        let shares_rate = self.has_one_session() && self.is_paced();
+        let is_subscribed = |(_, other): (_, Arc<Self>)| {
+            other.subscriptions().iter().any(|subscription| topic.may_match(&subscription.pattern))
+        };
+
+        is_sensor
+            && outlasts_late_commit(egress.give_up_after)
+            && !shares_rate
+            && !shared_session::sessions_of(module).any(is_subscribed)
     }
 
     fn subscribers(&self) -> Option<Vec<TypeName>> {
@@ -244,6 +261,14 @@ impl MqttConnector {
             records::take(&self.config, &publish, oversize, self.session.unconfirmed_records(), worker);
         } else if is_birth(&publish) {
             self.results.on_birth(self.now, worker);
+        }
+    }
+
+    fn send_result(&mut self, record: OutboxRecord, worker: &dyn WorkerApi) {
+        if worker.is_reading() {
+            self.session.send_reading(record);
+        } else {
+            self.session.send(record);
         }
     }
 
@@ -428,7 +453,7 @@ impl Connector for MqttConnector {
     ) -> Result<(), SendError> {
         let records =
             self.results.records_of(now, &self.config, &value, self.session.incarnation(), worker)?;
-        records.for_each(|record| self.session.send(record));
+        records.for_each(|record| self.send_result(record, worker));
         Ok(())
     }
 
@@ -440,7 +465,7 @@ impl Connector for MqttConnector {
                 if let Some(members) = &mut self.members {
                     members.on_result(&record);
                 }
-                self.session.send(record);
+                self.send_result(record, worker);
             }
             Some(SessionMessage::Received { .. }) if self.config.is_egress() => {
                 self.results.on_birth(now, worker)
@@ -474,6 +499,10 @@ impl Connector for MqttConnector {
                 && (!session.is_ready() || self.results.held_until(self.now).is_some()),
             delays_stop: !self.is_stopped,
         }
+    }
+
+    fn may_commit_late(&self) -> bool {
+        self.session.may_commit_late()
     }
 
     fn expects_repeats(&self, now: Instant) -> bool {

@@ -89,6 +89,13 @@ pub fn is_control(entity: &DiscoveryEntity) -> bool {
     entity.discovery.contains_key("command_topic")
 }
 
+/// Whether the entity is a sensor with a unit or a state class, for which Home Assistant demands numbers.
+pub fn is_measurement(entity: &DiscoveryEntity) -> bool {
+    let has = |key: &str| entity.discovery.get(key).is_some_and(|value| !value.is_null());
+    let is_numeric = ["unit_of_measurement", "unit_of_meas", "state_class", "stat_cla"].into_iter().any(has);
+    entity.component == "sensor" && is_numeric && !is_control(entity)
+}
+
 /// Returns a hash that changes when the announcements of an egress change, or go to another broker.
 pub fn settings_hash(config: &SessionConfig) -> u64 {
     let mut bytes = config.broker.place().into_bytes();

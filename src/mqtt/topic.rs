@@ -215,6 +215,13 @@ impl TopicTemplate {
         })
     }
 
+    /// Returns whether a subscription to `pattern` may bring a topic of this template. It assumes that each
+    /// placeholder fills one level.
+    pub fn may_match(&self, pattern: &TopicPattern) -> bool {
+        let levels = self.text.split('/').map(|level| if level.contains('{') { "+" } else { level });
+        TopicPattern::parse(&levels.collect::<Vec<_>>().join("/")).is_ok_and(|own| own.overlaps(pattern))
+    }
+
     /// Returns the template's placeholders from left to right.
     pub fn placeholders(&self) -> impl Iterator<Item = CallerAddressPart> {
         self.parts.iter().filter_map(|part| match part {

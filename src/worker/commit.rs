@@ -22,6 +22,7 @@ use fogfun_core::value::message::Message;
 
 use super::channels::{credit_of, split};
 use super::connectors::{ValueOutcome, complete_answer};
+use super::epochs::Urgency;
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::MemoryShare;
@@ -112,7 +113,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if is_late && let Some((_, frame)) = self.epochs.late_frame(group) {
                 frame.put(&key_of(&target, arrival), |out| encode_envelope(&envelope, out));
             }
-            let outcome = self.deliver_to_connector(now, &target, envelope, Some(arrival));
+            // A late value has missed the commit that its sender has asked for.
+            let urgency = if is_late {
+                Urgency::Prompt
+            } else {
+                self.connectors.urgency_from_channel(&target, &envelope)
+            };
+            let outcome = self.deliver_to_connector(now, &target, envelope, Some(arrival), urgency);
             if is_late && outcome == ValueOutcome::Handled {
                 self.connectors.delete_late(&target, arrival, &mut self.storage, &mut self.epochs);
             }

@@ -57,6 +57,7 @@ mod overload;
 mod paced_results;
 mod per_connector;
 mod questions;
+mod readings;
 mod records;
 mod refill;
 mod refused_results;
@@ -141,6 +142,8 @@ struct ConnectorSlot {
     posted_types: &'static [&'static str],
     /// An index into the order groups.
     order_group: Option<usize>,
+    /// Whether the egress's values are [readings]. It is false on a board without late commits.
+    takes_readings: bool,
     /// `None` if the connector runs on every worker.
     home: Option<StorageAddress>,
     /// The index of the first slot with the same `flow_name`. Such connectors share their counts in `status`.
@@ -583,6 +586,7 @@ impl ConnectorSlot {
             has_expiring_backlog: policy.is_some_and(|policy| policy.has_expiring_backlog),
             answers_questions: policy.is_some_and(|policy| policy.answers_questions),
             takes_requests: policy.is_some_and(|policy| policy.takes_requests),
+            takes_readings: false,
             outbox_owner: policy.and_then(|policy| index_of(policy.outbox_owner?)),
             posted_types: config.posted_types(),
             order_group,

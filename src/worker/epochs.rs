@@ -37,6 +37,14 @@ pub(super) struct EpochTracker {
     spare: FrameBuilder,
 }
 
+/// How soon a change must be committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Urgency {
+    Prompt,
+    /// The change may wait for a late commit.
+    Deferrable,
+}
+
 /// This worker's part of an epoch's frame.
 #[derive(Default, Debug)]
 struct FrameSection {
@@ -112,6 +120,13 @@ impl EpochTracker {
         self.dirty_bytes + self.section.frame.byte_count() >= self.bytes_max
     }
 
+    pub(super) fn mark(&mut self, now: Instant, urgency: Urgency) {
+        match urgency {
+            Urgency::Prompt => self.mark_dirty(now),
+            Urgency::Deferrable => self.mark_deferrable(now),
+        }
+    }
+
     /// Notes a change that must be committed without delay.
     pub(super) fn mark_dirty(&mut self, now: Instant) {
         if !self.is_awaited {
@@ -120,7 +135,7 @@ impl EpochTracker {
         }
     }
 
-    /// Notes a function's result, which waits for the commit.
+    /// Notes a function's result that is not a reading, and so must be committed without delay.
     pub(super) fn mark_result(&mut self, now: Instant) {
         self.mark_dirty(now);
         self.has_result = true;

@@ -21,6 +21,7 @@ use super::call_context::ApplyError;
 use super::channels::{join, split};
 use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
+use super::epochs::Urgency;
 use super::functions::ResolvedFunction;
 use super::instances::{Instance, InstanceIndex, SchedulingState};
 use super::invocation::{FunctionExit, Invocation, envelope_hash};
@@ -307,8 +308,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if let Some(from) = function {
                 self.functions.flows().went_out(from, self.connectors.flow_of(egress));
             }
-            self.epochs.mark_result(now);
-            self.pass_to_connector(now, egress, group, sender.clone(), value);
+            let urgency = self.connectors.urgency_of_result(egress, &value);
+            if urgency == Urgency::Prompt {
+                self.epochs.mark_result(now);
+            }
+            self.pass_to_connector(now, egress, group, sender.clone(), value, urgency);
         }
 
         if let Some(function) = function {

@@ -105,7 +105,7 @@ use dead_letters::DeadLetters;
 use delayed::Timers;
 use downtime::DowntimeAdjustment;
 use embassy_time::Instant;
-use epochs::EpochTracker;
+use epochs::{EpochTracker, Urgency};
 use expiry::ExpirySweeper;
 use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::admin::{Counter, Rename};
@@ -190,6 +190,8 @@ pub struct WorkerStartInfo {
     pub is_log_full: bool,
     /// The features that all members of the cluster support.
     pub features: DataFeatures,
+    /// How late the board may commit an epoch that nothing waits for; zero without late commits.
+    pub late: embassy_time::Duration,
 }
 
 /// Records which message is being invoked, so that a restart can identify a message that killed the process.
@@ -655,7 +657,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let reply = ShellRequest::Replied { waiter: target.id().into(), value: envelope.value };
             self.outputs.promise(self.epochs.uncommitted(), reply);
         } else if *target.function_type() == CONNECTOR_TYPE {
-            self.deliver_to_connector(now, &target, envelope, None);
+            self.deliver_to_connector(now, &target, envelope, None, Urgency::Prompt);
         } else {
             let arrival = self.storage.next_arrival(group);
             let index = self.instances.find_or_insert(&target);

@@ -42,11 +42,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use descriptions::{BrokerAddress, DryRunSubstitute, IngressTopic};
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 use io::{ConnectorIndex, ConnectorInput, DriverMessage, SessionStart};
 pub use leftover::{KeptKeys, LeftoverKeys, SessionCleanupPlan};
 pub use message_id::MessageId;
-pub use outbox_policy::OutboxPolicy;
+pub use outbox_policy::{OutboxPolicy, outlasts_late_commit};
 use probe::{PeerProbe, ProbePurpose};
 use shared_session::{OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
@@ -109,6 +109,12 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// Whether the connector needs [readings of the wall clock](io::ConnectorNotice::Clock).
     fn follows_clock(&self) -> bool {
+        false
+    }
+
+    /// Whether the egress's values are *readings*: measurements that nothing waits for, and that therefore
+    /// share a late commit. A question is never a reading.
+    fn takes_readings(&self, _module: &[Arc<dyn ConnectorConfig>]) -> bool {
         false
     }
 
@@ -268,6 +274,8 @@ pub struct ConnectorStart<'a> {
     pub identity: u64,
     /// The worker's memory budget, in bytes.
     pub memory_bytes: usize,
+    /// How late the board may commit a reading; zero without late commits.
+    pub late: Duration,
     /// Seeds the connector's jitter.
     pub seed: u64,
     pub module: &'a AllConfigs,
@@ -374,6 +382,12 @@ pub trait Connector {
 
     fn condition(&self) -> ConnectorCondition {
         ConnectorCondition::default()
+    }
+
+    /// Whether the changes of a [dirty](ConnectorCondition::is_dirty) connector may wait for a late commit.
+    /// The worker itself asks for the commit of each value that is not [a reading](WorkerApi::is_reading).
+    fn may_commit_late(&self) -> bool {
+        false
     }
 
     /// Whether an egress that is configured to [share an outbox](OutboxPolicy::outbox_owner) still uses

@@ -35,3 +35,12 @@ pub struct OutboxPolicy<'a> {
     /// The time that the egress's `rate` leaves between two results; zero without a `rate`.
     pub rate_interval: Duration,
 }
+
+/// Whether results with this `giveUpAfter` can afford to wait for a late commit.
+pub fn outlasts_late_commit(give_up_after: Option<Duration>) -> bool {
+    give_up_after.is_none_or(|age| age >= READING_LIFETIME_MIN)
+}
+
+/// An egress whose results expire sooner has no readings (chosen: even the longest `epoch_late_ms` takes less
+/// than a tenth of this time).
+const READING_LIFETIME_MIN: Duration = Duration::from_secs(60);

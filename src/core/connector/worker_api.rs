@@ -25,7 +25,7 @@ use crate::value::{Address, TypeName, TypedValue};
 
 /// A worker, as one of its connectors sees it. All changes belong to the working epoch.
 ///
-/// A simple connector needs only the first eight methods. Each of the others returns a further interface that
+/// A simple connector needs only the first nine methods. Each of the others returns a further interface that
 /// only some connectors need, such as `PeerApi`.
 pub trait WorkerApi {
     /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
@@ -66,6 +66,12 @@ pub trait WorkerApi {
 
     /// Passes a message to the connector's socket driver at once, without waiting for a commit.
     fn send_now(&mut self, message: DriverMessage);
+
+    /// Whether the connector is getting a new [reading](super::ConnectorConfig::takes_readings), or a post
+    /// that may wait for a late commit as well. It is false for a value from a backlog.
+    fn is_reading(&self) -> bool {
+        false
+    }
 
     fn peer(&mut self) -> &mut dyn PeerApi;
 
@@ -168,14 +174,14 @@ pub trait RecordExchangeApi: WorkerApi {
     /// Broadcasts a notice to all connectors of the node. It is not stored, so a crash loses it.
     fn notify(&mut self, notice: ConnectorNotice);
 
-    /// Asks for a commit of the working epoch.
+    /// Asks for a commit of the working epoch. For [a reading](WorkerApi::is_reading), it may be a late one.
     fn commit(&mut self);
 
     /// The epoch whose commit will make all changes so far durable; `None` if they are already durable.
     fn uncommitted(&self) -> Option<Epoch>;
 
     /// Returns the [uncommitted](Self::uncommitted) epoch, and notes that an output waits for its commit, so
-    /// that the node does not postpone that commit.
+    /// that the node does not postpone that commit, unless the output is [a reading](WorkerApi::is_reading).
     fn await_commit(&mut self) -> Option<Epoch>;
 
     /// Whether the worker has room for another record right now. If not, the connector should ask again at

@@ -12,10 +12,9 @@
 //!
 //! Invariant: in any span of time, there are at most as many epochs as with the fixed pause, plus one
 //! bucket's worth of tokens.
-//!
-//! Epochs that nothing waits for have a second bucket, [`DeferrableEpochLimiter`].
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::token_bucket::TokenBucket;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pacing {
@@ -45,57 +44,13 @@ impl CutPacer {
         if self.pacing == Pacing::Fixed {
             return last_cut + self.pause;
         }
-        let missing_ms = self.bucket.full_at.saturating_duration_since(last_cut).min(BUCKET).as_millis();
+        let missing_ms = self.bucket.full_at().saturating_duration_since(last_cut).min(BUCKET).as_millis();
         let half_ms = BUCKET.as_millis() / 2;
         let below_half_ms = missing_ms.saturating_sub(half_ms);
         last_cut + Duration::from_micros(2 * self.pause.as_micros() * below_half_ms / half_ms)
     }
 }
 
-/// A token bucket that limits how often deferrable epochs (those that nothing waits for) are written. Every
-/// epoch that is written takes a token, but only deferrable epochs wait for one.
-///
-/// Invariant: there is a token at most one period after the last epoch was written.
-#[derive(Debug)]
-pub(super) struct DeferrableEpochLimiter(TokenBucket);
-
-impl DeferrableEpochLimiter {
-    pub(super) fn new(period: Duration) -> Self {
-        Self(TokenBucket::new(period, period * BURST_FRAMES))
-    }
-
-    pub(super) fn on_frame(&mut self, now: Instant) {
-        self.0.take(now);
-    }
-
-    pub(super) fn next_cut(&self) -> Instant {
-        let TokenBucket { period, fill_time, full_at } = self.0;
-        (full_at + period).checked_sub(fill_time).unwrap_or(Instant::MIN)
-    }
-}
-
-/// A token bucket that gains one token per period. Taking a token from the empty bucket leaves no debt.
-#[derive(Debug)]
-struct TokenBucket {
-    period: Duration,
-    fill_time: Duration,
-    /// When the bucket will be full again if no token is taken.
-    full_at: Instant,
-}
-
-impl TokenBucket {
-    fn new(period: Duration, fill_time: Duration) -> Self {
-        Self { period, fill_time, full_at: Instant::MIN }
-    }
-
-    fn take(&mut self, now: Instant) {
-        self.full_at = (self.full_at.max(now) + self.period).min(now + self.fill_time);
-    }
-}
-
-/// The size of the token bucket for deferrable epochs: after an idle period, this many are written without
-/// being deferred (chosen: enough for a smart-home scene that switches all devices).
-const BURST_FRAMES: u32 = 30;
 /// The time in which the token bucket that paces commits refills from empty (chosen: enough for the burst of
 /// a device that sends its stored readings).
 const BUCKET: Duration = Duration::from_secs(60);

@@ -154,6 +154,7 @@ fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> B
         features: DataFeatures::ALL,
         identity: 1,
         memory_bytes: 1 << 20,
+        late: embassy_time::Duration::MIN,
         seed: 1,
         module: &Arc::default(),
     };

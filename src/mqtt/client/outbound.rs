@@ -66,6 +66,10 @@ pub(super) struct Outbound {
     learned: LearnedLimits,
     pace: PublishPacer,
     bytes: usize,
+    /// Whether the working epoch has a record that is not a reading.
+    has_urgent_record: bool,
+    /// The working epoch's readings with QoS 1 or 2.
+    readings: u64,
     pub(super) published: u64,
 }
 
@@ -145,6 +149,8 @@ impl Outbound {
             learned: LearnedLimits::default(),
             pace: PublishPacer::new(spacing),
             bytes,
+            has_urgent_record: false,
+            readings: 0,
             published: 0,
         };
 
@@ -156,6 +162,16 @@ impl Outbound {
 
     /// Adds a record to the outbox. It is published after the current epoch is committed.
     pub(super) fn push(&mut self, record: OutboxRecord) {
+        self.has_urgent_record = true;
+        self.enqueue(record);
+    }
+
+    pub(super) fn push_reading(&mut self, record: OutboxRecord) {
+        self.readings += u64::from(record.qos != Qos::AtMostOnce);
+        self.enqueue(record);
+    }
+
+    fn enqueue(&mut self, record: OutboxRecord) {
         self.bytes += record_bytes(&record);
         if record.qos == Qos::AtMostOnce {
             self.instant.push_back(record);
@@ -493,7 +509,16 @@ impl Outbound {
     }
 
     pub(super) fn is_dirty(&self) -> bool {
-        self.window.is_dirty() || self.refused.iter().any(|(_, cut)| cut.is_none())
+        self.window.is_dirty() || self.has_new_refusal()
+    }
+
+    pub(super) fn may_commit_late(&self, peer: &BrokerLimits) -> bool {
+        let readings_max = LATE_WINDOWS_MAX * self.learned.limit(peer).window;
+        !self.has_urgent_record && !self.has_new_refusal() && self.readings < readings_max
+    }
+
+    fn has_new_refusal(&self) -> bool {
+        self.refused.iter().any(|(_, cut)| cut.is_none())
     }
 
     /// Returns whether all records have been committed, published and acknowledged.
@@ -507,6 +532,9 @@ impl Outbound {
     }
 
     pub(super) fn cut(&mut self, epoch: Epoch, id: &str, incarnation: u64, frame: &mut FrameBuilder) {
+        self.has_urgent_record = false;
+        self.readings = 0;
+
         let refused = self.refused.iter_mut().filter(|(_, cut)| cut.is_none());
         let refused = refused.map(|(number, cut)| {
             *cut = Some(epoch);
@@ -671,6 +699,9 @@ fn report_refused(mut record: OutboxRecord, reason: String, scope: RefusalScope,
 
 const QOS_2_UNANSWERED: &str = "the broker answers pings, but does not acknowledge QoS 2 records. If it does \
     not support QoS 2, write `qos: 1` in each egress. If it has a rate limit, set `rate`";
+/// This many windows of readings end the wait for a late commit. A command queues behind them, and with QoS 2
+/// each window costs it a sync. Chosen: three windows of Mosquitto hold two seconds of a busy house.
+const LATE_WINDOWS_MAX: u64 = 3;
 /// EMQX's answer to a PUBLISH whose packet id is in use.
 const PACKET_ID_IN_USE: u8 = 0x91;
 /// The number of packet ids for records. The remaining id is reserved for SUBSCRIBE and UNSUBSCRIBE.

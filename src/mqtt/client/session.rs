@@ -293,6 +293,11 @@ impl Session {
         self.outbound.push(record);
     }
 
+    /// Like [`send`](Self::send), for a record that [may wait for a late commit](Self::may_commit_late).
+    pub fn send_reading(&mut self, record: OutboxRecord) {
+        self.outbound.push_reading(record);
+    }
+
     /// Sends this site's status report to its hub if one is due. Unlike a record, it does not wait for the
     /// disk.
     pub fn offer_report(&mut self, now: Instant, report: SiteReport) {
@@ -397,6 +402,11 @@ impl Session {
     /// Returns whether the session has changes in the working epoch that need a commit.
     pub fn is_dirty(&self) -> bool {
         self.inbound.window.is_dirty() || self.outbound.is_dirty()
+    }
+
+    /// Returns whether the session's only changes in the working epoch are a bounded number of readings.
+    pub fn may_commit_late(&self) -> bool {
+        !self.inbound.window.is_dirty() && self.outbound.may_commit_late(&self.peer)
     }
 
     /// Counts the sessions that the broker has begun for this client. When the count rises, the broker may

@@ -40,7 +40,7 @@ pub(super) fn possible_former_members(
 }
 
 /// The MQTT ingresses and egresses of a module, each with its index.
-fn sessions_of(
+pub(super) fn sessions_of(
     module: &[Arc<dyn ConnectorConfig>],
 ) -> impl Iterator<Item = (ConnectorIndex, Arc<SessionConfig>)> {
     let all = module.iter().map(|config| Arc::clone(config) as Arc<dyn Any + Send + Sync>);

@@ -95,6 +95,13 @@ impl ListenerContext<'_> {
         self.worker.await_commit().unwrap_or_default()
     }
 
+    /// Ends the wait of this epoch for a late commit, if it is still waiting.
+    pub(super) fn hasten(&mut self, epoch: Epoch) {
+        if self.worker.uncommitted() == Some(epoch) {
+            self.worker.await_commit();
+        }
+    }
+
     pub(super) fn is_committed(&self, epoch: Epoch) -> bool {
         epoch <= self.state.committed
     }

@@ -254,6 +254,10 @@ impl Connector for ListenerConnector {
         if context.state.lazy_due.take_if(|due| *due <= now || is_stopped).is_some() {
             context.worker.commit();
         }
+        // Readings that wait for a late commit must not keep the publishers paused.
+        if server.dispatcher.is_congested() {
+            context.awaited();
+        }
         context.finish();
     }
 

@@ -85,6 +85,7 @@ fn started(in_base: &[u64], in_log: &[(u64, bool)]) -> Worker<SimBase, NoMonitor
         sessions,
         is_log_full: false,
         features: DataFeatures::ALL,
+        late: embassy_time::Duration::MIN,
     };
     worker.start(Instant::from_millis(1), start).unwrap();
     worker

@@ -22,9 +22,9 @@ use super::backlog::StoredBacklog;
 use super::listings::ListingContext;
 use super::outages::SourceOutages;
 use super::records::{ConnectorContext, RecordOrigin};
-use super::{ConnectorSlot, Connectors, StoredConnectors};
+use super::{Connectors, StoredConnectors};
 use crate::channels::join;
-use crate::epochs::EpochTracker;
+use crate::epochs::{EpochTracker, Urgency};
 use crate::io::{ConnectorIndex, ObsoleteSessionOwner, ShellRequest};
 use crate::mailbox::key_of;
 use crate::memory::MemoryShare;
@@ -52,6 +52,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.connectors.check_phase(&self.config)?;
         let module = &AllConfigs::from(self.config.application.connectors());
         self.connectors.outages = SourceOutages::new(now, module);
+        self.connectors.find_readings(node.late, module);
 
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
@@ -70,6 +71,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 features: node.features,
                 identity: node.identity,
                 memory_bytes,
+                late: node.late,
                 seed,
                 module,
             };
@@ -287,7 +289,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let condition = self.connectors.read_condition(index);
         self.connectors.slots[index].observe(now);
         if condition.is_dirty {
-            self.epochs.mark_dirty(now);
+            self.epochs.mark(now, self.connectors.slots[index].urgency_of_changes());
         }
     }
 
@@ -319,12 +321,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         from: KeyGroup,
         caller: Option<Address>,
         argument: TypedValue,
+        urgency: Urgency,
     ) {
         let envelope = Envelope { caller, value: argument, headers: None };
         if envelope.value.typename == QUESTION_TYPENAME {
             return self.pass_question(now, connector, from, envelope);
         }
-        self.pass_envelope(now, connector, from, envelope);
+        self.pass_envelope(now, connector, from, envelope, urgency);
     }
 
     #[inline]
@@ -334,9 +337,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: ConnectorIndex,
         from: KeyGroup,
         envelope: Envelope,
+        urgency: Urgency,
     ) {
-        self.connectors.slots[index].mark_value_for(now, &mut self.epochs);
         let slot = &self.connectors.slots[index];
+        slot.mark_value(now, &envelope, urgency, &mut self.epochs);
         match &slot.home {
             Some(home) if slot.connector.is_none() => {
                 _ = self.forward(now, from, join(home.address.clone(), envelope))
@@ -344,9 +348,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Some(home) => {
                 self.epochs.store_counter(home.key_group);
                 let arrival = self.connectors.next_arrival_of(index, home.key_group, &mut self.storage);
-                self.queue_value(now, index, arrival, envelope);
+                self.queue_value(now, index, arrival, envelope, urgency);
             }
-            None => _ = self.send_value(now, index, 0, envelope, true),
+            None => _ = self.send_value(now, index, 0, envelope, true, urgency),
         }
     }
 
@@ -358,6 +362,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         target: &Address,
         envelope: Envelope,
         arrival: Option<u64>,
+        urgency: Urgency,
     ) -> ValueOutcome {
         let group = target.key_group();
         let arrival =
@@ -365,8 +370,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.epochs.store_counter(group);
 
         if let Some(index) = self.connectors.find(target.id()) {
-            self.connectors.slots[index].mark_value_for(now, &mut self.epochs);
-            return self.queue_value(now, index, arrival, envelope);
+            self.connectors.slots[index].mark_value(now, &envelope, urgency, &mut self.epochs);
+            return self.queue_value(now, index, arrival, envelope, urgency);
         }
         self.epochs.mark_dirty(now);
         // A connector in a damaged key group is not opened.
@@ -397,6 +402,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: ConnectorIndex,
         arrival: u64,
         mut envelope: Envelope,
+        urgency: Urgency,
     ) -> ValueOutcome {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
@@ -436,7 +442,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             && slot.is_posted(&envelope)
             && !self.storage.is_damaged(slot.home().key_group)
         {
-            return self.send_value(now, index, arrival, envelope, true);
+            return self.send_value(now, index, arrival, envelope, true, urgency);
         }
 
         if let Some(egress) = &slot.connector {
@@ -460,7 +466,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.hold(now, index, topic, arrival, envelope);
             return ValueOutcome::InBacklog;
         }
-        self.send_value(now, index, arrival, envelope, has_room)
+        self.send_value(now, index, arrival, envelope, has_room, urgency)
     }
 
     /// Passes an ingress a record that another connector has posted, or one that was stored undecoded.
@@ -491,18 +497,18 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         arrival: u64,
         mut envelope: Envelope,
         has_room: bool,
+        urgency: Urgency,
     ) -> ValueOutcome {
         let slot = &self.connectors.slots[index];
         let is_posted = slot.is_posted(&envelope);
         let is_result = !(is_posted && slot.shares_outbox());
+        let via = if urgency == Urgency::Deferrable { RecordOrigin::Reading } else { RecordOrigin::Peer };
 
         let sent = if !is_posted {
             let value = OutgoingValue { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
-            self.call_connector(now, index, RecordOrigin::Peer, |connector, api| {
-                connector.handle_outgoing(now, value, api)
-            })
+            self.call_connector(now, index, via, |connector, api| connector.handle_outgoing(now, value, api))
         } else if has_room {
-            self.call_connector(now, index, RecordOrigin::Peer, |connector, api| {
+            self.call_connector(now, index, via, |connector, api| {
                 connector.handle_posted(now, &envelope, api)
             });
             Ok(())
@@ -526,6 +532,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 );
             }
             Err(SendError::NoRoom { time_ms }) => {
+                // Readings that wait for a late commit must not keep the outbox of a working peer full.
+                let condition = self.connectors.slots[index].condition;
+                if !condition.is_away && !condition.is_closed {
+                    self.epochs.mark_dirty(now);
+                }
                 if let Some(time_ms) = time_ms {
                     Headers::stamp(&mut envelope.headers, time_ms);
                 }
@@ -568,7 +579,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         match self.connectors.find_ingress(target.id(), &envelope) {
             Some(index) => self.pass_to_ingress(now, index, RecordOrigin::Retry { time_ms }, &envelope),
-            None => _ = self.deliver_to_connector(now, target, envelope, None),
+            None => _ = self.deliver_to_connector(now, target, envelope, None, Urgency::Prompt),
         }
     }
 
@@ -635,19 +646,6 @@ impl Connectors {
             storage.write(key.to_vec(), None);
         } else {
             epochs.delete(&key);
-        }
-    }
-}
-
-impl ConnectorSlot {
-    /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
-    /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
-    #[inline]
-    fn mark_value_for(&self, now: Instant, epochs: &mut EpochTracker) {
-        if self.is_ingress() {
-            epochs.mark_deferrable(now);
-        } else {
-            epochs.mark_dirty(now);
         }
     }
 }

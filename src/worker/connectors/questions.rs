@@ -27,6 +27,7 @@ use fogfun_core::watch::RecentOutcomes;
 use super::Connectors;
 use crate::channels::credit_of;
 use crate::delayed::Timers;
+use crate::epochs::Urgency;
 use crate::io::ConnectorIndex;
 use crate::outputs::OutputQueue;
 use crate::storage::Storage;
@@ -187,7 +188,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         {
             Headers::stamp(&mut question.headers, time_ms);
         }
-        self.pass_envelope(now, index, from, question);
+        self.pass_envelope(now, index, from, question, Urgency::Prompt);
     }
 
     /// Tells the asker that its question to `asked` had no effect. Returns `false`, and does nothing, if the

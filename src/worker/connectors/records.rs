@@ -42,6 +42,7 @@ use super::flink_move::relayed;
 use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
 use crate::deduplication::{DeduplicationEntry, MessageIdCheck};
+use crate::epochs::Urgency;
 use crate::io::{
     Broadcast, ConnectorIndex, ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest, WorkerOutput,
 };
@@ -58,7 +59,7 @@ pub(super) struct ConnectorContext<'a, B, N> {
     pub(super) via: RecordOrigin,
 }
 
-/// How the records that an ingress is handling reached it.
+/// How the records that a connector is handling reached it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecordOrigin {
     Peer,
@@ -75,6 +76,8 @@ pub(super) enum RecordOrigin {
     },
     /// The operator is turning a failing result into a dead letter with `dlq add`.
     SetAside,
+    /// The connector is getting a [reading](super::readings) for its peer.
+    Reading,
 }
 
 /// What became of a record that could be routed.
@@ -89,10 +92,15 @@ enum RouteOutcome {
 }
 
 impl RecordOrigin {
+    /// The urgency of what the connector posts and writes meanwhile.
+    fn urgency(self) -> Urgency {
+        if self == Self::Reading { Urgency::Deferrable } else { Urgency::Prompt }
+    }
+
     /// When the node took the record, in Unix milliseconds.
     fn time_ms(self, monitor: &impl InvocationMonitor) -> Option<u64> {
         match self {
-            Self::Peer | Self::SetAside => monitor.wall_ms(),
+            Self::Peer | Self::SetAside | Self::Reading => monitor.wall_ms(),
             Self::Backlog { time_ms } | Self::Retry { time_ms } | Self::RetryAsNew { time_ms } => {
                 time_ms.or_else(|| monitor.wall_ms())
             }
@@ -136,7 +144,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
             RecordOrigin::Retry { .. } | RecordOrigin::RetryAsNew { .. } => {
                 worker.outputs.count(Counter::RecordsIn);
             }
-            RecordOrigin::Backlog { .. } | RecordOrigin::SetAside => {}
+            RecordOrigin::Backlog { .. } | RecordOrigin::SetAside | RecordOrigin::Reading => {}
         }
         worker.epochs.mark_deferrable(now);
 
@@ -251,6 +259,10 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         self.worker.outputs.request(ShellRequest::DriverMessage { connector: self.index, message });
     }
 
+    fn is_reading(&self) -> bool {
+        self.via == RecordOrigin::Reading
+    }
+
     fn peer(&mut self) -> &mut dyn PeerApi {
         self
     }
@@ -278,7 +290,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
 
 impl<B: BaseRead, N: InvocationMonitor> SharedSessionApi for ConnectorContext<'_, B, N> {
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue) {
-        self.worker.post_at_once(self.now, self.index, to, value);
+        self.worker.post_at_once(self.now, self.index, to, value, self.via.urgency());
     }
 
     fn tell(&mut self, to: ConnectorIndex, update: SessionUpdate) {
@@ -396,7 +408,7 @@ impl<B: BaseRead, N: InvocationMonitor> RecordExchangeApi for ConnectorContext<'
             self.worker.trace_post(self.index, to);
         }
         let from = self.worker.connectors.slots[self.index].home().key_group;
-        self.worker.pass_to_connector(self.now, to, from, None, value);
+        self.worker.pass_to_connector(self.now, to, from, None, value, self.via.urgency());
     }
 
     fn notify(&mut self, notice: ConnectorNotice) {
@@ -404,7 +416,7 @@ impl<B: BaseRead, N: InvocationMonitor> RecordExchangeApi for ConnectorContext<'
     }
 
     fn commit(&mut self) {
-        self.worker.epochs.mark_dirty(self.now);
+        self.worker.epochs.mark(self.now, self.via.urgency());
     }
 
     fn uncommitted(&self) -> Option<Epoch> {
@@ -412,7 +424,10 @@ impl<B: BaseRead, N: InvocationMonitor> RecordExchangeApi for ConnectorContext<'
     }
 
     fn await_commit(&mut self) -> Option<Epoch> {
-        self.worker.epochs.await_commit(self.now)
+        match self.via.urgency() {
+            Urgency::Prompt => self.worker.epochs.await_commit(self.now),
+            Urgency::Deferrable => self.worker.epochs.uncommitted(),
+        }
     }
 
     fn is_intake_open(&self) -> bool {

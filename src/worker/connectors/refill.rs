@@ -14,6 +14,7 @@ use super::held_senders::AllowanceLeft;
 use super::records::RecordOrigin;
 use super::{ConnectorSlot, Connectors, TopicHash, expired_results};
 use crate::damage::unless_damaged;
+use crate::epochs::Urgency;
 use crate::io::ConnectorIndex;
 use crate::memory::MemoryShare;
 use crate::outputs::OutputQueue;
@@ -182,7 +183,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Some(envelope) if self.connectors.slots[index].check_expired(now, &envelope) => {
                 self.dead_letter_for(now, index, envelope, expired_results::reason());
             }
-            Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
+            Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true, Urgency::Prompt),
             None => self.outputs.event(
                 AlarmKind::BacklogDamaged,
                 EventText::about(address.id(), &format!("record {arrival} is damaged on storage")),

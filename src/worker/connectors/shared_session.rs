@@ -13,6 +13,7 @@ use fogfun_core::value::TypedValue;
 
 use super::Connectors;
 use crate::channels::{WorkerChannels, join};
+use crate::epochs::Urgency;
 use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -23,12 +24,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         from: ConnectorIndex,
         to: ConnectorIndex,
         value: TypedValue,
+        urgency: Urgency,
     ) {
         let envelope = Envelope { caller: None, value, headers: None };
-        self.epochs.mark_dirty(now);
+        self.epochs.mark(now, urgency);
         let Some(worker) = self.connectors.other_worker_of(to, &self.config) else {
             let from = self.connectors.slots[from].home().key_group;
-            return self.pass_envelope(now, to, from, envelope);
+            return self.pass_envelope(now, to, from, envelope, urgency);
         };
 
         let receiver = &mut self.connectors.slots[to];

@@ -81,6 +81,8 @@ pub(super) struct Bench {
     pub(super) is_shared: bool,
     /// What the cluster understands at the next start.
     pub(super) features: DataFeatures,
+    /// The board's `epoch_late_ms` at the next start.
+    pub(super) late: embassy_time::Duration,
     pub(super) requests: u64,
     /// Calls that are out, by worker, in the order made.
     pub(super) calls: Vec<(usize, CallAttempt)>,
@@ -149,6 +151,7 @@ impl Bench {
             is_log_full: false,
             is_shared: false,
             features: DataFeatures::ALL,
+            late: embassy_time::Duration::MIN,
             requests: 0,
             calls: Vec::new(),
             compute: ComputeMode::Leader,
@@ -179,6 +182,12 @@ impl Bench {
     pub(super) fn restart_with(&mut self, workers: usize, module: Module) {
         self.application = linked(module);
         self.restart(workers);
+    }
+
+    /// Restarts as a board with late commits.
+    pub(super) fn commit_late(&mut self) {
+        self.late = embassy_time::Duration::from_secs(2);
+        self.restart(self.workers.len());
     }
 
     /// Restarts with `--compute all`.
@@ -267,6 +276,7 @@ impl Bench {
                         sessions,
                         is_log_full,
                         features: self.features,
+                        late: self.late,
                     },
                 )
                 .unwrap();
@@ -452,6 +462,22 @@ impl Bench {
             }
         }
         panic!("it never settles");
+    }
+
+    /// Settles, and returns whether the working epoch may wait for a late commit.
+    pub(super) fn is_deferrable(&mut self) -> bool {
+        self.settle();
+        let mut epochs = self.workers.iter().map(|worker| &worker.epochs);
+        epochs.all(|epochs| epochs.is_deferrable() || epochs.first_effect().is_none())
+    }
+
+    /// Lets `test/a` handle these texts in an epoch that nothing else has made awaited.
+    pub(super) fn handle_unacknowledged(&mut self, id: &str, texts: impl IntoIterator<Item = String>) {
+        for text in texts {
+            self.send(&address("test/a", id), text);
+        }
+        self.commit();
+        self.settle();
     }
 
     pub(super) fn invocations(&self) -> u64 {

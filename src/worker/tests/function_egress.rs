@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 use super::bench::*;
 use crate::io::{ConnectorIndex, ShellRequest, WorkerInput};
 
+mod readings;
+
 const BOOKS: TypeName = TypeName::from_static("test/books");
 
 /// The deliveries of one call.

@@ -15,6 +15,7 @@ mod limits;
 mod lost_boards;
 mod missed;
 mod packets;
+mod readings;
 mod records_in;
 mod records_out;
 mod relay;

@@ -19,6 +19,7 @@ use super::linked::*;
 use crate::io::{Broadcast, WorkerInput};
 
 mod moves;
+mod readings;
 mod set_points;
 mod slow_broker;
 

@@ -76,6 +76,7 @@ impl Worker {
             features: DataFeatures::ALL,
             identity: 1,
             memory_bytes: 1 << 20,
+            late: embassy_time::Duration::MIN,
             seed: 1,
             module: &Arc::default(),
         };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fogfun_core::connector::outlasts_late_commit;
 use fogfun_core::value::TypeName;
 
 /// The settings of a `fogfun.http.v1/egress` that has `function` in place of `url`.
@@ -18,4 +19,11 @@ pub struct FunctionEgressConfig {
     pub give_up_after: Option<Duration>,
     /// The least time between the starts of two calls; zero without `rate`.
     pub spacing: Duration,
+}
+
+impl FunctionEgressConfig {
+    /// Whether the values are readings. A `batch` says that the function prefers fewer calls to prompt ones.
+    pub(super) fn has_readings(&self) -> bool {
+        self.batch > 1 && outlasts_late_commit(self.give_up_after)
+    }
 }

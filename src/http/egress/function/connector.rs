@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, DeadLetterKind};
 use fogfun_core::backoff::ticks;
@@ -23,6 +23,7 @@ use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, MQTT_RECORD, NOTH
 
 use super::config::FunctionEgressConfig;
 use super::kept_key;
+use super::pace::CallPacer;
 use super::queue::{CallEnd, CallMembership, DeliveryOutcome, DeliveryQueue};
 use crate::egress::config::BodyFormat;
 use crate::egress::record::{NumberedRecord, QueuedRecord};
@@ -33,8 +34,10 @@ use crate::egress::stamp::RecordSendMetadata;
 pub(super) struct FunctionEgress {
     config: Arc<FunctionEgressConfig>,
     /// Numbers, stores and deletes the records. It holds a record only until its commit.
-    outbox: DurableQueue<Box<QueuedRecord>>,
+    outbox: DurableQueue<UncommittedRecord>,
     queue: DeliveryQueue,
+    /// How long a reading may wait for its call; zero without late commits.
+    late: Duration,
     /// The number of records in `outbox` and `queue`, and their bytes in memory.
     unfinished: u64,
     unfinished_bytes: usize,
@@ -51,12 +54,19 @@ pub(super) struct FunctionEgress {
     stranded: Option<ConnectorProblem>,
 }
 
+struct UncommittedRecord {
+    record: Box<QueuedRecord>,
+    /// Until when the record may wait for further ones that share its call.
+    due: Instant,
+}
+
 impl FunctionEgress {
     pub(super) fn new(now: Instant, config: Arc<FunctionEgressConfig>, start: &ConnectorStart<'_>) -> Self {
         let recovered = RecoveredOutbox::new(&start.stored, QueuedRecord::is_plain_json);
         let mut egress = Self {
             outbox: DurableQueue::new(Direction::Out, recovered.next),
-            queue: DeliveryQueue::new(config.batch, ticks(config.spacing)),
+            queue: DeliveryQueue::new(config.batch, ticks(config.spacing), CallPacer::new(start.late)),
+            late: start.late,
             unfinished: 0,
             unfinished_bytes: 0,
             undelivered: 0,
@@ -71,7 +81,7 @@ impl FunctionEgress {
 
         for record in recovered.records {
             egress.count(&record.1);
-            egress.enqueue(record);
+            egress.enqueue(record, Instant::MIN);
         }
         egress
     }
@@ -81,15 +91,15 @@ impl FunctionEgress {
         self.unfinished_bytes += record.memory_bytes();
     }
 
-    fn enqueue(&mut self, record: NumberedRecord) {
+    fn enqueue(&mut self, record: NumberedRecord, due: Instant) {
         self.expiry.watch(record.1.age());
-        self.queue.push(record);
+        self.queue.push(record, if self.stop.is_some() { Instant::MIN } else { due });
     }
 
     fn on_committed(&mut self, epoch: Epoch) {
         while self.outbox.pop_committed(epoch).is_some() {
-            while let Some(record) = self.outbox.take_durable() {
-                self.enqueue(record);
+            while let Some((number, UncommittedRecord { record, due })) = self.outbox.take_durable() {
+                self.enqueue((number, record), due);
             }
         }
     }
@@ -199,6 +209,7 @@ impl Connector for FunctionEgress {
             ConnectorInput::Notice(ConnectorNotice::Clock(clock)) => self.expiry.handle_clock(clock),
             ConnectorInput::Stop { deadline } => {
                 self.stop.get_or_insert(ShutdownDeadlines::new(now, deadline));
+                self.queue.hurry();
             }
             _ => {}
         }
@@ -242,25 +253,29 @@ impl Connector for FunctionEgress {
 
     fn handle_outgoing(
         &mut self,
-        _: Instant,
+        now: Instant,
         value: OutgoingValue<'_>,
-        _: &mut dyn WorkerApi,
+        worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let stamp = RecordSendMetadata::read(value.envelope);
         let message_id = kept_key::read(value.envelope).unwrap_or_else(|| stamp.salted(value.message_id));
         let mut record = record_of(value.envelope, message_id)?;
         record.sent = stamp.sent;
         if !value.has_room {
+            // The outbox may hold less than a batch, so a backlog would crawl if calls waited for more.
+            self.queue.hurry();
             return Err(SendError::NoRoom { time_ms: None });
         }
+
+        let due = if worker.is_reading() { now + self.late } else { Instant::MIN };
         self.count(&record);
-        self.outbox.push(Box::new(record));
+        self.outbox.push(UncommittedRecord { record: Box::new(record), due });
         Ok(())
     }
 
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
-        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |record| {
-            Some(|out: &mut Vec<u8>| record.encode(out))
+        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |entry| {
+            Some(|out: &mut Vec<u8>| entry.record.encode(out))
         });
     }
 
@@ -276,6 +291,11 @@ impl Connector for FunctionEgress {
             is_closed: false,
             delays_stop: has_work && self.stop.is_some_and(|stop| self.now < stop.deadline),
         }
+    }
+
+    /// The deletes after a call may be late too: a crash then repeats the call, with the same keys.
+    fn may_commit_late(&self) -> bool {
+        self.config.has_readings() && self.outbox.count() < self.config.batch
     }
 
     fn unsent(&self) -> u64 {

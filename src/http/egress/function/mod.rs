@@ -6,7 +6,8 @@
 //!                  └─ deleted by next frame ──┴─ DeliveryOutcome ◀─ shell ◀─┘
 //! ```
 //! It stores the same records as an egress to a URL, and computes the same keys. But all senders share one
-//! queue, and a call carries a batch. `queue` decides what each call gets, and `connector` what is stored.
+//! queue, and a call carries a batch. `queue` decides what each call gets, `pace` how long readings gather
+//! for it, and `connector` what is stored.
 //!
 //! Invariants:
 //! - A call carries only committed records, and always the oldest ones.
@@ -21,6 +22,7 @@
 mod config;
 mod connector;
 mod kept_key;
+mod pace;
 mod queue;
 
 use std::sync::Arc;
@@ -62,6 +64,10 @@ impl ConnectorConfig for FunctionEgressConfig {
 
     fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
         Box::new(connector::FunctionEgress::new(now, self, &start))
+    }
+
+    fn takes_readings(&self, _: &[Arc<dyn ConnectorConfig>]) -> bool {
+        self.has_readings()
     }
 
     fn follows_clock(&self) -> bool {

@@ -23,6 +23,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::connector::queue::shrink;
 use fogfun_core::limits::Limit;
 
+use super::pace::CallPacer;
 use crate::egress::lanes::{REFUSALS_MAX, RETRY_BACKOFF};
 use crate::egress::record::{NumberedRecord, QueuedRecord};
 
@@ -40,6 +41,7 @@ pub(super) struct DeliveryQueue {
     /// The time that `rate` leaves between two calls, and when the current such interval ends.
     spacing: Duration,
     spaced_until: Instant,
+    pacer: CallPacer,
 }
 
 /// The connector's order to the host to call the function. The host replies with one [`DeliveryOutcome`].
@@ -90,7 +92,7 @@ pub(super) struct FailureStreak {
 }
 
 impl DeliveryQueue {
-    pub(super) fn new(batch_max: usize, spacing: Duration) -> Self {
+    pub(super) fn new(batch_max: usize, spacing: Duration, pacer: CallPacer) -> Self {
         Self {
             records: VecDeque::new(),
             batch: batch_max,
@@ -101,11 +103,19 @@ impl DeliveryQueue {
             refusals: 0,
             spacing,
             spaced_until: Instant::MIN,
+            pacer,
         }
     }
 
-    pub(super) fn push(&mut self, record: NumberedRecord) {
+    /// Adds a record, which may wait for further ones until `due`.
+    pub(super) fn push(&mut self, record: NumberedRecord, due: Instant) {
         self.records.push_back(record);
+        self.pacer.call_by(due);
+    }
+
+    /// Lets the records in the queue wait for no further ones.
+    pub(super) fn hurry(&mut self) {
+        self.pacer.call_by(Instant::MIN);
     }
 
     /// When the next call may start. `None` while a call runs or no record waits.
@@ -114,7 +124,8 @@ impl DeliveryQueue {
             return None;
         }
         let retry_at = self.streak.as_ref().map_or(Instant::MIN, |streak| streak.retry_at);
-        Some(retry_at.max(self.spaced_until))
+        let gathered_at = if self.records.len() < self.batch { self.pacer.next_call() } else { Instant::MIN };
+        Some(retry_at.max(self.spaced_until).max(gathered_at))
     }
 
     /// Starts a call, if one is due.
@@ -139,6 +150,7 @@ impl DeliveryQueue {
         json.push(b']');
 
         self.spaced_until = now + self.spacing;
+        self.pacer.on_call(now, self.records.len() - self.in_call());
         Some(DeliveryCall { deliveries: json.into() })
     }
 
@@ -148,6 +160,11 @@ impl DeliveryQueue {
         let count = self.count_up_to(Some(call.last));
         if count == 0 {
             return CallEnd::Undecided;
+        }
+
+        // The records that this call leaves in the queue have gathered already.
+        if outcome != DeliveryOutcome::Returned {
+            self.hurry();
         }
 
         let reason = match outcome {

@@ -291,8 +291,10 @@ impl SessionSubscriptions {
         let qos = fields.qos().min(options.qos());
         // For a persistent session, send the value only after the commit that stores the subscription and its
         // progress through the retained values. The SUBACK waits for the same commit.
-        let awaited =
-            if self.is_persistent { context.awaited() } else { context.state.retained.awaited(&record) };
+        let written_in = context.state.retained.awaited(&record);
+        let awaited = if self.is_persistent { context.awaited() } else { written_in };
+        // The value may be a reading, whose late commit a new subscriber should not wait for.
+        context.hasten(written_in);
         let mut identifiers = Vec::new();
         add_identifier(options, &mut identifiers);
         let delivery = Delivery { record, qos, retain: true, identifiers };

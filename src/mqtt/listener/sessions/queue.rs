@@ -172,6 +172,7 @@ impl DeliveryQueue {
             discarded += u64::from(!is_sent);
         }
 
+        self.bound_readings(writer.window, context);
         self.unnumbered.shrink();
         if self.entries.is_empty() {
             self.entries.shrink_to(4);
@@ -183,6 +184,14 @@ impl DeliveryQueue {
             self.flights.shrink_to(4);
         }
         discarded
+    }
+
+    /// Ends the wait for a late commit if a whole window of records waits for it. A command queues behind
+    /// them, and each window costs it a round trip, and with QoS 2 a commit too.
+    fn bound_readings(&self, window: usize, context: &mut ListenerContext<'_>) {
+        if let Some(first) = self.entries.len().checked_sub(window).and_then(|at| self.entries.get(at)) {
+            context.hasten(first.awaited);
+        }
     }
 
     /// Drops the in-flight records that the client has skipped while acknowledging later ones, once their

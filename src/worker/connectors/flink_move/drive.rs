@@ -15,6 +15,7 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use super::{damage, read_page, relayed, unbound};
 use crate::channels::{credit_of, join, split};
 use crate::connectors::Connectors;
+use crate::epochs::Urgency;
 use crate::instances::{Instance, InstanceIndex};
 use crate::io::{ChannelItem, FlinkMoveItem};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
@@ -105,7 +106,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             // The question's headers already contain the time at which it was asked.
             return self.pass_question(now, egress, from, split(message).1);
         }
-        self.pass_to_connector(now, egress, from, message.caller, message.argument);
+        self.pass_to_connector(now, egress, from, message.caller, message.argument, Urgency::Prompt);
     }
 }
 

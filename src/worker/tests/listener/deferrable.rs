@@ -30,12 +30,6 @@ fn obedient(workers: usize) -> (Rig, usize) {
     (rig, client)
 }
 
-fn is_deferrable(rig: &mut Rig) -> bool {
-    rig.bench.settle();
-    let mut epochs = rig.bench.workers.iter().map(|worker| &worker.epochs);
-    epochs.all(|epochs| epochs.is_deferrable() || epochs.first_effect().is_none())
-}
-
 #[test]
 fn only_harmless_effects_of_a_reading_are_deferrable() {
     for (before, seconds_between, text, expected) in [
@@ -58,7 +52,7 @@ fn only_harmless_effects_of_a_reading_are_deferrable() {
             rig.send(client, publish(0, 0, "in/a", before));
             rig.wait(1_000 * seconds_between);
             rig.send(client, publish(0, 0, "in/a", text));
-            assert_eq!(is_deferrable(&mut rig), expected, "`{text}` after `{before}`, {workers} workers");
+            assert_eq!(rig.bench.is_deferrable(), expected, "`{text}` after `{before}`, {workers} workers");
         }
     }
 }
@@ -69,9 +63,9 @@ fn an_acknowledgement_commits_the_readings_before_it() {
     {
         let (mut rig, client) = obedient(1);
         rig.send(client, publish(0, 0, "in/a", "reading"));
-        assert!(is_deferrable(&mut rig));
+        assert!(rig.bench.is_deferrable());
         rig.send(client, record);
-        assert!(!is_deferrable(&mut rig));
+        assert!(!rig.bench.is_deferrable());
     }
 }
 
@@ -79,7 +73,7 @@ fn an_acknowledgement_commits_the_readings_before_it() {
 fn a_record_with_qos_0_that_becomes_a_dead_letter_is_deferrable() {
     let (mut rig, client) = obedient(1);
     rig.send(client, publish(0, 0, "number/a", "x"));
-    assert!(is_deferrable(&mut rig));
+    assert!(rig.bench.is_deferrable());
     assert_eq!(rig.bench.status(0).dead_letters, 1);
 }
 
@@ -91,7 +85,7 @@ fn the_cancellation_of_a_timer_in_its_mailbox_is_not_deferrable() {
     rig.send(client, publish(0, 0, "in/a", "cancel"));
     rig.bench.pass_time(Duration::from_millis(100));
     rig.bench.commit();
-    assert!(!is_deferrable(&mut rig));
+    assert!(!rig.bench.is_deferrable());
 }
 
 #[test]

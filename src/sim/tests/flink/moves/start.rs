@@ -48,6 +48,7 @@ fn start_moved(application: Arc<Application>) -> String {
         sessions: Some(SessionStart::Resume),
         is_log_full: false,
         features: fogfun_core::support::DataFeatures::ALL,
+        late: embassy_time::Duration::MIN,
     };
     worker.start(Instant::MIN, start).unwrap_err().to_string()
 }
