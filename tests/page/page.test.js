@@ -5,10 +5,10 @@
 const assert = require("assert/strict");
 const fs = require("fs");
 const path = require("path");
-const { after, before, test } = require("node:test");
+const { test } = require("node:test");
 const zlib = require("zlib");
-const { chromium } = require("playwright-core");
 const { Board, HOSTILE, of, textOf } = require("./board");
+const { promise, sees, settled } = require("./mocked");
 
 const PAGE_BYTES_MAX = 80_000;
 const CONTRAST_MIN = 5.5;
@@ -17,40 +17,6 @@ const ELEMENTS_MAX = 8000;
 const WAYS = ["", "#ids", "#ids/home/bill/house", "#why", "#why/home/bill/house", "#letters", "#boards"];
 const PHONE = { width: 320, height: 640 };
 
-let browser;
-before(async () => { browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--no-sandbox"] }); });
-after(() => browser.close());
-
-/** Defines a test with its own page and mock node. Any browser error, such as a CSP violation, fails it. */
-function promise(name, { day, password, prefix, ...options }, check) {
-    test(name, { timeout: 300_000 }, async () => {
-        const board = new Board(day, { password, prefix });
-        const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce", ...options });
-        const complaints = [];
-        try {
-            const address = await board.listen();
-            const page = await context.newPage();
-            // After a slow answer a view pauses ten times as long, for up to 100 s.
-            page.setDefaultTimeout(120_000);
-            page.on("pageerror", (error) => complaints.push(error.stack));
-            // The browser also logs each failed request. The tests check how the page handles those.
-            page.on("console", (message) => message.type() === "error" && !message.text().startsWith("Failed to load resource") && complaints.push(message.text()));
-            page.on("request", (request) => request.url().startsWith(address) || request.url().startsWith("data:") || complaints.push(`asks ${request.url()}`));
-            const open = async (way = "") => {
-                await page.goto(address + way);
-                await page.locator("main h1, main h2").first().waitFor({ state: "attached" });
-            };
-            await check({ board, page, open });
-            assert.deepEqual(complaints, []);
-        } finally {
-            await context.close();
-            await board.stop();
-        }
-    });
-}
-
-const sees = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
-const settled = (page) => page.locator(".calls:not([aria-busy])").waitFor();
 const focused = (page) => page.evaluate(() => document.activeElement.textContent || document.activeElement.tagName);
 
 /** Opens a view and waits for its own answer. The heading is there before that. */
@@ -484,11 +450,11 @@ promise("the journal is searched by span and text, and only on request", { day: 
     await page.route(/find=/, (route) => route.abort(), { times: 1 });
     await page.getByRole("button", { name: "Search" }).click();
     assert.deepEqual(await press(page, "Try again"), ["-52", "-53"]);
-    await sees(page, "fogfun why home/meter house --since 2020-12-29T02:00 --until 2020-12-29T03:00 --find -5");
+    await sees(page, "fogfun why home/meter house --since 2020-12-29T02:00+01:00 --until 2020-12-29T03:00:59.999+01:00 --find -5");
     assert.equal((await press(page, "Clear")).length, 5);
     board.journal = [];
     await open("#why");
-    await sees(page, "Nothing has happened yet");
+    await sees(page, "No call is recorded on this board");
     board.journal = [{ ...reading(0, 1), at_ms: Date.now() }];
     await settled(page);
 });

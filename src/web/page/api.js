@@ -2,6 +2,7 @@
 // works behind a proxy with a path prefix.
 
 import { currentKey, storeKey, switchKey } from "./key.js";
+import { queryOf } from "./words.js";
 
 /** The default timeout of a request. */
 const ANSWER_MS_MAX = 10_000;
@@ -26,8 +27,7 @@ export const get = (path, query, signal, msMax) => ask(urlOf(path, query), {}, s
 /** Moves an id from the path into the query, because Home Assistant's proxy decodes the path. */
 function urlOf(path, query) {
     const [, route = path, rest] = path.match(/^(calls|messages|state|why)\/(.*)/) ?? [];
-    const known = Object.entries({ path: rest, ...query }).filter(([, value]) => value != null && value !== "");
-    return `v1/${route}${known.length ? `?${new URLSearchParams(known)}` : ""}`;
+    return `v1/${route}${queryOf({ path: rest, ...query })}`;
 }
 
 /** The path of an id in API requests. */

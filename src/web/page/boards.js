@@ -9,17 +9,23 @@ let boards = null;
 export default {
     name: "Boards",
     command: () => "fogfun status --all",
+    enter() {
+        boards = null;
+    },
     async ask(_page, signal) {
         boards = (await get("boards", null, signal)).boards;
     },
     show(page) {
         if (!boards) return h("h1", "Boards");
         if (boards.length === 1) return alone(boards[0], page);
-        return [
-            h("h1", sentence(few(boards.length, "board"))),
-            h("p.lead", spare(boards)),
-            h("section", h("table.boards", h("tbody", boards.map(row)))),
-        ];
+        const heading = h("h1", sentence(few(boards.length, "board")));
+        // The last answer says nothing about the present, in which too few boards may be left.
+        if (page.lost || page.refused) {
+            return [heading, h("p.lead", "This page cannot tell whether another board has taken over. ",
+                `Processing stops if fewer than ${few(majority(boards), "board")} are available. Open the page of another board: `,
+                boards.filter((board) => !board.is_here).map(({ name }) => name).join(", "), ".")];
+        }
+        return [heading, h("p.lead", spare(boards)), h("section", h("table.boards", h("tbody", boards.map(row))))];
     },
 };
 
@@ -43,12 +49,15 @@ const alone = ({ name, computes }, page) => [
             h("pre.type", `--peers ${name},SECOND,THIRD --boards 3 --cluster-key cluster.key`))),
 ];
 
+const majority = (all) => Math.floor(all.length / 2) + 1;
+
 /** Describes how many more boards may fail before the cluster loses its majority. */
 function spare(all) {
-    const here = all.filter((board) => board.away_ms == null && !board.keeps_no_copy).length;
-    const more = here - Math.floor(all.length / 2) - 1;
+    const here = all.filter((board) => board.away_ms == null && !board.keeps_no_copy);
+    const more = here.length - majority(all);
     if (more < 0) return "Too few boards are available. Processing continues when a majority is back.";
     if (more === 0) return "If one more board fails, processing stops until a board is back.";
+    if (here.every((board) => board.serves || board.cannot_serve)) return "No standby can serve, so processing stops if the active board fails.";
     return `If ${few(more, "board fails", "boards fail")}, the others continue automatically.`;
 }
 

@@ -3,7 +3,7 @@
 import { get, pathOf } from "./api.js";
 import { h } from "./dom.js";
 import { differences, fieldOf, inFull, inWords, labelled } from "./values.js";
-import { exactly, nameOf, now, number, say, senderOf, way } from "./words.js";
+import { callLink, exactly, now, number, say, senderOf } from "./words.js";
 
 const CALLS_MAX = 5;
 const CHANGES_MAX = 3;
@@ -24,18 +24,18 @@ export async function ask({ type, id }, lastMs, signal) {
 export function show({ type, id }, ofClass) {
     if (known?.path !== `why/${pathOf(type, id)}`) return null;
     const rows = known.calls.map((call) => ({ call, element: row(call, ofClass) }));
-    return [h("h3", "Last calls"), rows.length ? foldIdle(rows) : h("p.state", "None")];
+    return [h("h3", "Last calls"), rows.length ? foldIdle(rows) : h("p.state", "None is recorded on this board.")];
 }
 
 function row(call, ofClass) {
-    const { at_ms: at, from, changes, failed, refused, skipped } = call;
+    const { at_ms: at, from, causes, changes, failed, refused, skipped } = call;
     const problem = failed ?? refused ?? skipped;
     const outcome = problem == null
         ? changedParts(changes, ofClass).slice(0, CHANGES_MAX).map(([name, , word]) => h("span", h("i", name), word ?? "cleared"))
         : h("span.need", failed == null ? "Not handled: " : "Failed: ", say(problem));
     return h("div.state.recent",
         h("time.soft", exactly(at)),
-        h("div", received(call), " ", h("small.soft", senderOf(from)), h("div.pairs.small", outcome)));
+        h("div", received(call), " ", h("small.soft", senderOf(from, causes[0])), h("div.pairs.small", outcome)));
 }
 
 /** Whether a call has succeeded without any effect. */
@@ -77,6 +77,6 @@ export const changedParts = (changes, ofClass) => changes.flatMap((change) => {
 export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " ",
     after == null ? "cleared" : [was != null && `${was} → `, h("strong", after)]);
 
-export const causeRow = (cause) => h("li", h("time", exactly(cause.at_ms)), " ",
-    h("a", { href: way("why", cause.type, cause.id) }, nameOf(cause)), " received ",
-    h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from));
+/** One step of a chain of causes. The next step has sent its message. */
+export const causeRow = (cause, i, chain) => h("li", h("time", exactly(cause.at_ms)), " ", callLink(cause), " received ",
+    h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from, chain[i + 1]));

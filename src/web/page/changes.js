@@ -6,7 +6,7 @@ import { causeRow, changedParts, changeRow } from "./calls.js";
 import { h } from "./dom.js";
 import { COMMIT_MS_MAX, SEARCH_MS_MAX } from "./search.js";
 import { inState, labelled } from "./values.js";
-import { ago, exactly, now, saySentence } from "./words.js";
+import { ago, exactly, now, saySentence, unrecorded } from "./words.js";
 
 /** The most changed parts of a structure that are shown. */
 const PARTS_MAX = 12;
@@ -67,16 +67,17 @@ export const button = ({ name, label = name }, page) => h("button.plain.field", 
 export function show(field, page) {
     if (!isOpen(field.name, page)) return null;
     const { answer, error } = opened;
-    return h("div.history", { role: "status" }, answer ? told(field, answer) : error ?? "Searching …");
+    return h("div.history", { role: "status" }, answer ? told(field, answer, page) : error ?? "Searching …");
 }
 
-function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }) {
+function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }, page) {
     const gap = gaps.find(({ is_clock_step: isClockStep }) => !isClockStep);
     return [
         expiry && h("p", `It expired at ${exactly(expiry.at_ms)}. It was ${inState(labelled(expiry.was, field.choices))}.`),
         call
             ? changeOf(field, call)
-            : h("p", since == null ? "This board has no journal." : `No change of ${field.label ?? field.name} is recorded since ${exactly(since)}.`),
+            : h("p", since == null ? "This board has no journal." : `No change of ${field.label ?? field.name} is recorded since ${exactly(since)}.`,
+                unrecorded(null, page)),
         gap && h("p.need", `It may have changed in a gap of the journal, from ${exactly(gap.from_ms)} to ${exactly(gap.to_ms)}: `, saySentence(gap.cause)),
     ];
 }

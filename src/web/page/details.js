@@ -4,20 +4,20 @@
 import { get } from "./api.js";
 import { h, searchField } from "./dom.js";
 import { inFull } from "./values.js";
-import { number } from "./words.js";
+import { number, way } from "./words.js";
 
 const ROWS = 100;
 
 export const retained = list("Retained values", "retained", "topic or value", (answer) =>
     h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", h("pre", inFull(value)))))));
 
-export const clients = list("Clients", "clients", "client or subscription", (answer) =>
+export const clients = list("Clients", "clients", "client, subscription or topic", (answer) =>
     h("table.listed", answer.clients.map((client) => h("tr",
         h("td", clientLink(client), h("p.small.soft", client.address ?? "absent", client.queued > 0 && `, ${number(client.queued)} queued`)),
         h("td", subscriptions(client))))));
 
 export const clientLink = ({ id, user }) => [
-    h("a", { href: `#clients?${new URLSearchParams({ id })}` }, h("bdi", id)),
+    h("a", { href: way("clients", null, null, { id }) }, h("bdi", id)),
     user != null && [" ", h("bdi.soft", user)],
 ];
 
@@ -31,8 +31,11 @@ const subscriptions = ({ subscriptions: listed, subscriptions_count: count }) =>
 function list(name, path, searched, showRows) {
     let query;
     let answer;
+    /** Part of the search field's key. A new key replaces the field's text, which otherwise survives redraws. */
+    let visits = 0;
     const load = (page, changed) => {
         query = { ...query, ...changed };
+        page.remember({ id: query.id, find: query.find });
         page.ask();
     };
     return {
@@ -40,7 +43,8 @@ function list(name, path, searched, showRows) {
         command: () => "fogfun status --all",
         isOffered: () => false,
         enter({ parameters }) {
-            query = { id: parameters.get("id"), max: ROWS };
+            query = { id: parameters.get("id"), find: parameters.get("find") ?? "", max: ROWS };
+            visits += 1;
             answer = null;
         },
         async ask(_page, signal) {
@@ -48,7 +52,7 @@ function list(name, path, searched, showRows) {
         },
         show: (page) => [
             h("h1", query.id == null ? name : [h("a", { href: "#clients" }, name), ": ", h("bdi", query.id)]),
-            searchField(`find ${path} ${query.id}`, `Find ${searched}`, "", (event) => load(page, { find: event.target.value, after: null })),
+            searchField(`find ${path} ${visits}`, `Find ${searched}`, query.find, (event) => load(page, { find: event.target.value, after: null })),
             answer && showRows(answer),
             answer && h("p.row.small.soft.end", !answer[path].length && (answer.next ? "No match yet." : "No match."),
                 query.after && h("button.plain", { onclick: () => load(page, { after: null }) }, "Show the first"),

@@ -89,16 +89,12 @@ function replaceQuery(text) {
     replaced += 1;
 }
 
-/** Writes the search and the order into the URL, so that they survive a reload. */
-function remember(page) {
-    const parameters = new URLSearchParams();
-    if (page.id != null && kind) parameters.set("type", kind);
-    if (query) parameters.set("find", query);
-    if (order.name !== table.BY_ID.name) parameters.set("sort", order.name);
-    if (order.isDescending) parameters.set("descending", 1);
-    const text = parameters.toString();
-    history.replaceState(null, "", way("ids", page.type, page.id) + (text && `?${text}`));
-}
+const remember = (page) => page.remember({
+    type: page.id == null ? null : kind,
+    find: query,
+    sort: order.name === table.BY_ID.name ? null : order.name,
+    descending: order.isDescending ? 1 : null,
+});
 
 /** Whether the node has no ids at all. */
 const isEmpty = () => list?.asked === question() && !list.ids.length && !list.lacks && !query && !kind;
@@ -109,7 +105,7 @@ function headline() {
     const what = kind ? `${typeName(kind)} ${nounOf(kind)}` : nounOf();
     const count = next ? `More than ${number(matches)} ${what}s` : ids.length || query ? many(matches, what) : `No ${what}s yet`;
     if (list.asked !== question()) return "Searching …";
-    if (query) return `${count} with “${query}”`;
+    if (query) return `${count} with “${query.trim()}”`;
     const lately = ids.filter(({ last_ms: last }) => last && now() - last < 60_000).length;
     return !ids.length || next || ids.length < matches ? count : `${count}, ${lately === ids.length ? "all" : number(lately)} active in the last minute`;
 }

@@ -2,7 +2,7 @@
 
 import { get, keepAsking, Refused } from "./api.js";
 import { find, h, update } from "./dom.js";
-import { asSentence, exactly, number, setClock, setTypes, weekdayAndTime, withData, now as boardTime } from "./words.js";
+import { asSentence, exactly, number, setClock, setTypes, way, weekdayAndTime, withData, now as boardTime } from "./words.js";
 import boards from "./boards.js";
 import * as lastChange from "./changes.js";
 import ids from "./ids.js";
@@ -39,14 +39,20 @@ const page = {
     /** The node's error for the view's own request, if any. */
     refused: null,
     mayChange: false,
+    isInCluster: false,
     draw,
+    /** Writes a view's search into the URL, so that it survives a reload. */
+    remember: (parameters) => history.replaceState(null, "", way(page.view, page.type, page.id, parameters)),
     ask: keepAsking(askView),
 };
 const askNow = keepAsking(async (signal) => {
     try {
         const answer = await get("now", null, signal);
-        // Also checked after each outage, because the node may have restarted with other users.
-        if (!page.now || page.lost) page.mayChange = (await get("me", null, signal)).may_change;
+        // Also checked after each outage, because the node may have restarted with other users or boards.
+        if (!page.now || page.lost) {
+            page.mayChange = (await get("me", null, signal)).may_change;
+            page.isInCluster = (await get("boards", null, signal)).boards.length > 1;
+        }
         // The view may be in a long pause after a request that timed out.
         if (page.lost) page.ask();
         page.now = answer;
@@ -82,8 +88,8 @@ function draw() {
     const view = VIEWS[page.view];
     const waiting = page.now?.dead_letters_count;
     const offered = Object.entries(VIEWS).filter(([, { isOffered }]) => isOffered?.(page) ?? true);
-    const links = offered.map(([way, { name }]) =>
-        h("a", { href: `#${way}`, "aria-current": way === page.view && "page" }, name, way === "letters" && waiting > 0 && h("b", number(waiting))));
+    const links = offered.map(([key, { name }]) =>
+        h("a", { href: way(key), "aria-current": key === page.view && "page" }, name, key === "letters" && waiting > 0 && h("b", number(waiting))));
     update(find("nav"), h("nav", links));
     update(find("footer"), h("footer", h("span", "In a terminal: ", h("code", withData(view.command(page), page)))));
     document.title = `${view.name} · FogFun`;

@@ -13,8 +13,24 @@ export const SEARCH_MS_MAX = 120_000;
 /** How far a poll looks behind the previous one, because a call enters the journal only with its commit. */
 export const COMMIT_MS_MAX = 60_000;
 
+/** The cursor of the newest calls. */
+const LATEST = { order: null, skip: 0, newer: null };
+/** A span includes the whole of its last minute. */
+const END_OF_MINUTE = ":59.999";
+
 const parse = (time) => (time ? new Date(time).getTime() : null);
 const onBoard = (deviceMs) => deviceMs + now() - Date.now();
+
+/** The options of `fogfun why` for a search. Its times name their offset, because the board may be in another zone. */
+export function optionsOf({ since, until, find }) {
+    return { since: since && withOffset(since), until: until && withOffset(until + END_OF_MINUTE), find };
+}
+
+function withOffset(time) {
+    const minutes = -new Date(time).getTimezoneOffset();
+    const twoDigits = (count) => String(Math.floor(count)).padStart(2, "0");
+    return `${time}${minutes < 0 ? "-" : "+"}${twoDigits(Math.abs(minutes) / 60)}:${twoDigits(Math.abs(minutes) % 60)}`;
+}
 
 export class Search {
     /** The answer on screen. It changes only on request, so that rows stay put while the user reads. */
@@ -35,7 +51,7 @@ export class Search {
     constructor({ type, id, draw }, { since, until, find }) {
         this.address = id == null ? null : pathOf(type, id);
         this.path = id == null ? "why" : `why/${this.address}`;
-        this.query = { since: parse(since), until: parse(until), find };
+        this.query = { since: parse(since), until: parse(until && until + END_OF_MINUTE), find };
         this.isFiltered = Boolean(since || until || find);
         this.draw = draw;
     }
@@ -44,7 +60,7 @@ export class Search {
      * Loads the page at `cursor`. Calls may share their `order`, so `skip` counts those of that order that are on
      * newer pages. `newer` is the cursor of the page before.
      */
-    async load(cursor = { order: null, skip: 0, newer: null }) {
+    async load(cursor = LATEST) {
         this.cancel();
         this.#running = new AbortController();
         const { signal } = this.#running;
@@ -63,7 +79,7 @@ export class Search {
             ]);
             if (signal.aborted) return;
             const calls = answer.calls.slice(skip);
-            this.shown = { ...answer, calls, cursor, charts: kept ?? answer, states: state?.states ?? [], timer: state?.timers?.[0] };
+            this.shown = { ...answer, calls, cursor, charts: kept ?? answer, state };
             this.generation += 1;
             this.hasNewer = newer != null;
             this.#knownMs = query.find ? onBoard(beginMs) : calls[0]?.at_ms ?? query.since ?? 0;
@@ -74,6 +90,12 @@ export class Search {
         }
         this.isBusy = false;
         this.draw();
+    }
+
+    /** Loads the page that begins with one call. `rank` counts the newer calls of the same `order`. */
+    loadCall(order, rank) {
+        const skip = Math.min(rank, ANSWER_CALLS_MAX - 1);
+        return this.load({ order, skip, newer: LATEST, isLinked: skip === rank });
     }
 
     cancel() {

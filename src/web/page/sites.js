@@ -29,7 +29,7 @@ const COLUMNS = [
     { name: "Queued", cell: ({ queued }) => number(queued), order: byNumber(({ queued }) => -queued) },
     { name: "FogFun", cell: fogfun, order: byText(fogfun) },
     { name: "Application", cell: application, order: byText(application) },
-    { name: "Free disk", cell: (site) => free(site) != null && bytes(free(site)), order: byNumber((site) => free(site) ?? Number.MAX_SAFE_INTEGER) },
+    { name: "Free disk", cell: (site) => free(site) != null && bytes(free(site)), order: byNumber((site) => free(site) ?? 0), isEmpty: (site) => free(site) == null },
 ];
 
 /** The last answer. */
@@ -37,11 +37,17 @@ let table = null;
 let query = "";
 let order = { name: "Health" };
 let rows = ROWS;
+/** Part of the search field's key. A new key replaces the field's text, which otherwise survives redraws. */
+let visits = 0;
 
 export default {
     name: "Sites",
     command: () => "fogfun sites",
     isOffered: (page) => page.now?.sites != null,
+    enter({ parameters }) {
+        query = parameters.get("find") ?? "";
+        visits += 1;
+    },
     async ask(_page, signal) {
         const { summary, sites } = await get("sites", null, signal);
         table = { summary, sites: sites.map((site, rank) => ({ ...site, rank })) };
@@ -49,8 +55,7 @@ export default {
     show(page) {
         if (!table) return h("h1", "Sites");
         if (page.now.sites == null) return [h("h1", "No sites"), h("p.lead", say("A hub declares its sites under its listener's `sites`."))];
-        const sortedBy = COLUMNS.find(({ name }) => name === order.name);
-        const found = table.sites.filter(matches).sort((a, b) => (order.isDescending ? -1 : 1) * sortedBy.order(a, b) || a.rank - b.rank);
+        const found = table.sites.filter(matches).sort(compareSites);
         return [
             // The table names the sites that need the operator.
             h("h1", table.summary.split(":")[0]),
@@ -63,12 +68,19 @@ export default {
     },
 };
 
+/** Sites with an empty cell come last in both directions. */
+function compareSites(a, b) {
+    const { order: ascending, isEmpty = () => false } = COLUMNS.find(({ name }) => name === order.name);
+    return isEmpty(a) - isEmpty(b) || (order.isDescending ? -1 : 1) * ascending(a, b) || a.rank - b.rank;
+}
+
 const matches = (site) => [site.name, site.health, link(site), fogfun(site), application(site), site.detail]
     .some((text) => text.toLowerCase().includes(query.trim().toLowerCase()));
 
-const search = (page) => searchField("find", "Find site, version or problem", query, (event) => {
+const search = (page) => searchField(`find ${visits}`, "Find site, version or problem", query, (event) => {
     query = event.target.value;
     rows = ROWS;
+    page.remember({ find: query });
     page.draw();
 });
 

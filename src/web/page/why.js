@@ -3,11 +3,11 @@
 import { causeRow, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
 import { find, h } from "./dom.js";
 import * as lastChange from "./changes.js";
-import { Search } from "./search.js";
+import { optionsOf, Search } from "./search.js";
 import { charts } from "./series.js";
 import { fieldsOf } from "./table.js";
 import { fieldOf, inFull, inState, inWords, labelled } from "./values.js";
-import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, tidied, timeOfDay, typeName, until, way } from "./words.js";
+import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, tidied, timeOfDay, typeName, unrecorded, until, way } from "./words.js";
 
 const NO_FILTER = { since: "", until: "", find: "" };
 /** The most changes and outputs in a collapsed row. The expanded row shows all. */
@@ -23,21 +23,20 @@ export default {
     name: "Why",
     command: ({ type, id }) => [
         id == null ? "fogfun why" : `fogfun why ${type} ${quoted(id)}`,
-        ...Object.entries(filter).filter(([, text]) => text).map(([name, text]) => `--${name} ${quoted(text)}`),
+        ...Object.entries(optionsOf(filter)).filter(([, text]) => text).map(([name, text]) => `--${name} ${quoted(text)}`),
     ].join(" "),
-    /** Keeps the span while the user follows links from one id's calls to another's. */
-    enter: (page, before) => reset(page, before === "why" ? { ...filter, find: "" } : NO_FILTER),
+    enter(page, before) {
+        const { since = "", until = "", find = "", order, rank = 0 } = Object.fromEntries(page.parameters);
+        if (order != null) return openCall(page, Number(order), Number(rank));
+        // Keeps the span while the user follows links from one id's calls to another's.
+        const keepsSpan = before === "why" && !page.parameters.toString();
+        reset(page, keepsSpan ? { ...filter, find: "" } : { since, until, find });
+    },
     ask: (page, signal) => page.now && search.poll(signal),
     show(page) {
         const { shown, failure, isBusy, isFiltered } = search;
         const isLatest = shown && !isFiltered && !shown.cursor.newer;
-        if (isLatest && !failure && !shown.calls.length && !shown.gaps.length) {
-            return [
-                h("h1", "Nothing has happened yet"),
-                h("p.lead", "Each call of a function will appear here, with its message, its changes to state and what it sent."),
-                shown.since_ms != null && h("p.lead", forgotten(shown)),
-            ];
-        }
+        if (isLatest && !failure && !shown.calls.length && !shown.gaps.length) return noCalls(shown, page);
         return [
             h("h1", title(page)),
             isLatest && shown.calls.length > 0 && page.id != null && h("div", { key: "answer" }, answer(page, shown.calls)),
@@ -46,7 +45,7 @@ export default {
             h("p.small.soft.progress", { key: "progress", role: "status" },
                 isBusy ? "Searching …" : shown?.calls.length === 0 && "No recorded call matches.",
                 failure && [" ", h("span.need", failure.text), " ", h("button.plain", { onclick: failure.retry }, "Try again")]),
-            shown && [charts(shown.charts, classOf(page), shown.gaps), list(page)],
+            shown && [charts(shown.charts, classOf(page)), list(page)],
         ];
     },
 };
@@ -57,19 +56,49 @@ function reset(page, fields) {
 }
 
 function start(page, fields) {
+    prepare(page, { ...fields, find: fields.find.trim() });
+    page.remember(filter);
+    search.load();
+}
+
+/** Shows the call to which a link leads, with the calls before it. */
+async function openCall(page, order, rank) {
+    resets += 1;
+    prepare(page, NO_FILTER);
+    await search.loadCall(order, rank);
+    find(".call[open] > summary")?.focus();
+}
+
+function prepare(page, fields) {
     filter = fields;
     search?.cancel();
     search = new Search(page, filter);
-    search.load();
+}
+
+/** An empty journal does not mean that nothing has happened: it may have been erased, or be on another board. */
+function noCalls({ state, since_ms: since }, page) {
+    const { type, id, isInCluster } = page;
+    const lead = (...text) => h("p.lead", text);
+    const limits = (since != null || isInCluster) && lead(unrecorded(since, page));
+    const promise = lead("Each call of a function will appear here, with its message, its changes to state and what it sent.");
+    if (id == null) return [h("h1", page.now.try && !isInCluster ? "Nothing has happened yet" : "No call is recorded on this board"), promise, limits];
+
+    const isUnknown = state && !state.states.length && !state.timers.length && !state.waiting_count;
+    return [
+        h("h1", "No call of ", h("span.asked", nameOf(page)), " is recorded on this board"),
+        isUnknown
+            ? lead(`This ${nounOf(type)} has no state either. Check its spelling in `, h("a", { href: way("ids") }, `the list of ${nounOf()}s`), ".")
+            : lead(h("a", { href: way("ids", type, id) }, "Open its state")),
+        limits,
+    ];
 }
 
 const title = (page) => (page.id == null ? `Calls of all ${nounOf()}s` : ["Why did ", h("span.asked", nameOf(page)), " do that?"]);
 const classOf = ({ type }) => search.shown.charts.classes?.[type];
-const forgotten = ({ since_ms: since }) => `Calls before ${exactly(since)} are not recorded.`;
 
 /** Offers the last change of each field, however many calls have followed it. */
-function fields({ states }, page) {
-    const all = classOf(page) ? fieldsOf(classOf(page), []) : states;
+function fields({ state }, page) {
+    const all = classOf(page) ? fieldsOf(classOf(page), []) : state?.states ?? [];
     return all.length > 0 && h("div", { key: "fields" },
         h("p.row.links", h("span.soft", "Last change of"), all.map((field) => lastChange.button(field, page))),
         all.map((field) => lastChange.show(field, page)));
@@ -95,9 +124,10 @@ function form(page) {
 function list(page) {
     const { shown, generation, hasNewer, isBusy } = search;
     const { calls, gaps, expired = [], cursor, has_more: hasMore } = shown;
+    const isOpen = (call) => (cursor.isLinked ? call.order === cursor.order : call.failed != null && page.id != null);
     // The clock may have gone back, so the rows keep the order of the calls. The others lie between those.
     const rows = [
-        ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && call.failed != null && page.id != null), call]),
+        ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && isOpen(call)), i === 0 && cursor.isLinked ? null : call]),
         ...gaps.filter((gap) => gap.newer_calls >= cursor.skip).map((gap) => [gap.newer_calls - cursor.skip - 0.5, gapRow(gap)]),
         ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state, fieldOf(classOf(page), state.name))]),
     ];
@@ -105,15 +135,19 @@ function list(page) {
         await search.loadEarlier();
         find(".progress button, .fresh")?.focus();
     };
+    const newer = () => {
+        page.remember(filter);
+        search.loadNewer();
+    };
     return h("div.calls", { key: "calls", "aria-busy": isBusy && "true" },
-        hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: () => search.loadNewer() }, "Show newer"),
+        hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: newer }, "Show newer"),
         h("div.cols", { "aria-hidden": "true" }, ["Time", "Message", "State changes", "Sent"].map((column) => h("span", column))),
         cursor.skipped > 0 && h("p.gap", `Skipped ${number(cursor.skipped)} calls without any effect.`),
         cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.at)} may be missing here. Search for a text to see them.`),
         foldIdle(rows.sort(([a], [b]) => a - b).map(([, element, call]) => ({ element, call }))),
         h("p.small.soft.end", { key: "end" }, hasMore && calls.length > 0
             ? h("button.plain", { onclick: earlier }, "Show earlier")
-            : shown.since_ms != null && forgotten(shown)));
+            : unrecorded(shown.since_ms, page)));
 }
 
 const gapRow = ({ from_ms: from, to_ms: to, cause, is_clock_step: isClockStep }) => (isClockStep
@@ -142,7 +176,7 @@ function answer(page, calls) {
         const rest = ` Messages that failed up to ${clock(failed.at_ms)} may still be dead letters.`;
         return h("div.answer", h("p", h("strong", "The function works again."), rest), letters);
     }
-    const { timer } = search.shown;
+    const timer = search.shown.state?.timers[0];
     return h("div.answer",
         h("p", h("strong", "The last call succeeded."),
             timer && ` Its next timer, ${inWords(timer.value)}, is due ${until(timer.due_ms)}.`), state);
@@ -154,7 +188,7 @@ function row(call, key, page, isOpen) {
         h("summary",
             h("time", timeOfDay(at), h("small", day(at))),
             h("div", page.id == null && [h("strong", nameOf(call)), " "], call.batch_size > 1 && `a batch of ${number(call.batch_size)} messages, the last: `,
-                received(call), h("small", senderOf(call.from))),
+                received(call), h("small", senderOf(call.from, call.causes[0]))),
             h("div", first(changedParts(changes, classOf(call)), changeRow, "nothing changed")),
             failed != null
                 ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))

@@ -109,13 +109,24 @@ export const nounOf = (type) => ((type ? classes.includes(type) : classes.length
 export const prefixOf = ({ type, id }) => (id === typeName(type) ? "" : `${typeName(type)}/`);
 /** "fridge/kitchen"; an id keeps its own direction of writing. */
 export const nameOf = (address) => [prefixOf(address), h("bdi", address.id)];
-/** Describes a sender: `{ topic }`, `{ type, id }` with an optional `timer`, or `{}` for all else. */
-export const senderOf = (from) => {
+/**
+ * Describes a sender: `{ topic }`, `{ type, id }` with an optional `timer`, or `{}` for all else. `cause` is the
+ * call that sent the message, if that is known.
+ */
+export const senderOf = (from, cause) => {
     if (from.topic != null) return ["from ", h("bdi", from.topic)];
     if (from.schedule != null) return ["a tick of ", h("bdi", from.schedule)];
     if (from.type == null) return "from outside";
-    return [from.timer ? "a timer of " : "from ", h("a", { href: way("why", from.type, from.id) }, nameOf(from))];
+    return [from.timer ? "a timer of " : "from ", callLink(cause ?? from)];
 };
+/** A link to a call, or to all calls of an address that has no `order`. */
+export const callLink = ({ type, id, order, rank }) => h("a", { href: way("why", type, id, { order, rank }) }, nameOf({ type, id }));
+
+/** Says which calls this board's journal lacks. It begins at `since`. */
+export const unrecorded = (since, page) => [
+    since != null && `Calls before ${exactly(since)} are not recorded${page.isInCluster ? " here" : ""}.`,
+    page.isInCluster && " Each board records only the calls made while it is active, so another board may have earlier ones.",
+];
 
 /** Quotes a word for a shell, if necessary. */
 export const quoted = (id) => (/^[\w./:@%+-]+$/.test(id) ? id : `'${id.replaceAll("'", "'\\''")}'`);
@@ -123,6 +134,14 @@ export const quoted = (id) => (/^[\w./:@%+-]+$/.test(id) ? id : `'${id.replaceAl
 /** Appends the node's data directory to a command, once the page knows it. */
 export const withData = (command, page) => (page.now ? `${command} --data ${quoted(page.now.data)}` : command);
 
-/** The link to a view of this page: `way("why", "example/fridge", "kitchen")`. */
-export const way = (view, type, id) =>
-    `#${[view, ...(type ? type.split("/") : []), ...(id == null ? [] : [id])].map(encodeURIComponent).join("/")}`;
+/** The link to a view of this page: `way("why", "example/fridge", "kitchen", { find: "alarm" })`. */
+export function way(view, type, id, parameters = {}) {
+    const path = [view, ...(type ? type.split("/") : []), ...(id == null ? [] : [id])].map(encodeURIComponent).join("/");
+    return `#${path}${queryOf(parameters)}`;
+}
+
+/** `?find=alarm`, without the parameters that have no value. */
+export function queryOf(parameters) {
+    const known = Object.entries(parameters).filter(([, value]) => value != null && value !== "");
+    return known.length ? `?${new URLSearchParams(known)}` : "";
+}
