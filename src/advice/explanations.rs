@@ -476,6 +476,9 @@ explain! {
     "Make the boards alike":
     "Give all boards the same version, files and options. Differences are expected while you update one \
      board after another." {
+        BoardTooOld =>
+            "A board is older than the last release, so it counts as unreachable. \
+             [Stop all boards](upgrade.md#which-board-goes-first) to upgrade them.";
         TwoModules, TwoPrograms =>
             "The boards have different modules, binaries or files of a program.";
         TwoUsersFiles =>

@@ -5,6 +5,7 @@
 //! - After that, no failure of a function fails a node that is also the broker of its devices.
 //! - The check does not depend on the other boards, because in a Swarm they find a board only while it is
 //!   healthy. So a standby passes without an active board, and so does a listener that waits for boards.
+//!   The exception is a board that has no majority because others are too old: its upgrade must roll back.
 
 use fogfun_core::admin::{AlarmKind, Status};
 
@@ -13,6 +14,10 @@ use super::health::{HealthReport, Problem};
 /// Decides `status --healthy` for a node that is running or belongs to a cluster. Lost data alone does not
 /// fail the check.
 pub fn check(status: &Status, report: &HealthReport) -> Result<(), FailedCheck> {
+    if let Some(problem) = report.problems.iter().find(|it| it.kind == AlarmKind::BoardTooOld && it.halts) {
+        return Err(FailedCheck::Stalled(format!("{}. {}", problem.text, problem.advice)));
+    }
+
     let is_broker = status.listener().is_some();
     for program in &status.node.programs {
         if program.is_unproven {
@@ -61,6 +66,22 @@ mod tests {
         let node = json!({ "serving": true, "runtime_ms": 100_000, "programs": [program] });
         let status = json!({ "node": node, "workers": [worker] }).into();
         check(&status, &judge(&status, 0)).is_ok()
+    }
+
+    #[test]
+    fn a_board_without_a_majority_fails_only_if_others_are_too_old() {
+        let check_board = |cluster: Value| {
+            let status = json!({ "node": { "cluster": cluster } }).into();
+            check(&status, &judge(&status, 0)).map_err(|failed| failed.to_string())
+        };
+        let waits = "1 of 3 boards is reachable, and 2 are needed";
+        assert_eq!(check_board(json!({ "waits": waits })), Ok(()));
+        assert_eq!(check_board(json!({ "serves": "cellar", "too_old": ["attic"] })), Ok(()));
+
+        let why = check_board(json!({ "waits": waits, "starting": true, "too_old": ["attic", "shed"] }));
+        assert!(
+            why.unwrap_err().contains("older than 0.1.5 count as unreachable: attic, shed. Stop all boards")
+        );
     }
 
     #[test]

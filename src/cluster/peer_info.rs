@@ -362,10 +362,7 @@ impl GossipTable {
     ///
     /// The bytes are malformed or too long. The table is unchanged.
     pub fn handle_gossip(&mut self, bytes: &[u8]) -> Result<(), MalformedPeerInfo> {
-        let rows = Some(bytes).filter(|bytes| bytes.len() <= TABLE_BYTES_MAX);
-        let rows: Vec<PeerEntry> =
-            rows.and_then(|bytes| minicbor::decode(bytes).ok()).ok_or(MalformedPeerInfo)?;
-        for row in rows {
+        for row in decode(bytes)? {
             let has_room = self.rows.len() < BOARDS_MAX;
             match self.rows.get_mut(&row.board) {
                 // A peer sent this board's own row. If its version is not older than ours, the previous
@@ -465,6 +462,20 @@ impl GossipTable {
             .filter(|row| row.board != self.own)
             .for_each(|row| row.peer_info.died_on.clear());
     }
+}
+
+/// The features that `board` states in these rows of gossip; `None` if its row is not among them. A version
+/// that does not state them counts as having none.
+pub fn features_in_gossip(bytes: &[u8], board: BoardId) -> Option<DataFeatures> {
+    let row = decode(bytes).ok()?.into_iter().find(|row| row.board == board)?;
+    Some(DataFeatures(row.peer_info.features.unwrap_or(0)))
+}
+
+fn decode(bytes: &[u8]) -> Result<Vec<PeerEntry>, MalformedPeerInfo> {
+    if bytes.len() > TABLE_BYTES_MAX {
+        return Err(MalformedPeerInfo);
+    }
+    minicbor::decode(bytes).map_err(|_| MalformedPeerInfo)
 }
 
 fn encode<'s>(rows: impl Iterator<Item = &'s PeerEntry>) -> Vec<u8> {

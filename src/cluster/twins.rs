@@ -49,9 +49,8 @@ pub struct ProcessIntroduction {
     /// The process has just started, and checks for another process with its board id before it joins the
     /// cluster.
     pub is_checking: bool,
-    /// How long the process has run. `None` if its version is too old to leave the cluster when it is told
-    /// that it is a duplicate.
-    pub age_us: Option<u64>,
+    /// How long the process has run.
+    pub age_us: u64,
     /// The random ids of the processes that the sender knows to be shut out of the cluster as duplicates.
     pub shut_out: Vec<u64>,
 }
@@ -84,7 +83,7 @@ struct KnownProcess {
     /// When the connection began. The process ran, and stated its age, between `opened` and `heard`.
     opened: Instant,
     heard: Instant,
-    age_us: Option<u64>,
+    age_us: u64,
     /// How many connections with the process have failed to show whether it started before or after its
     /// duplicate.
     ties: u32,
@@ -117,7 +116,7 @@ impl TwinDetector {
             board: self.board,
             process: self.process,
             is_checking: self.is_checking,
-            age_us: Some((now - self.began).as_micros()),
+            age_us: (now - self.began).as_micros(),
             shut_out: self.shut_out.iter().copied().collect(),
         }
     }
@@ -211,7 +210,7 @@ impl TwinDetector {
             first_heard: self.began,
             opened: now,
             heard: now,
-            age_us: Some((now - self.began).as_micros()),
+            age_us: (now - self.began).as_micros(),
             ties: 0,
         }
     }
@@ -232,18 +231,12 @@ impl TwinDetector {
 }
 
 /// Of two processes with the same board id, returns the one that started later; `None` if network delays
-/// leave that open. A process whose version cannot be told to leave counts as the older one.
+/// leave that open.
 fn later_of(now: Instant, one: &KnownProcess, other: &KnownProcess) -> Option<u64> {
-    let (one_age_us, other_age_us) = match (one.age_us, other.age_us) {
-        (None, None) => return Some(one.process.min(other.process)),
-        (None, Some(_)) => return Some(other.process),
-        (Some(_), None) => return Some(one.process),
-        (Some(one_age_us), Some(other_age_us)) => (one_age_us, other_age_us),
-    };
     let age_now = |age_us: u64, stated: Instant| age_us.saturating_add((now - stated).as_micros());
-    if age_now(one_age_us, one.opened) < age_now(other_age_us, other.heard) {
+    if age_now(one.age_us, one.opened) < age_now(other.age_us, other.heard) {
         Some(one.process)
-    } else if age_now(other_age_us, other.opened) < age_now(one_age_us, one.heard) {
+    } else if age_now(other.age_us, other.opened) < age_now(one.age_us, one.heard) {
         Some(other.process)
     } else {
         None

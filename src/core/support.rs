@@ -2,6 +2,9 @@
 
 use crate::limits::SizeLimits;
 
+/// The oldest version whose boards form one cluster with boards of this version.
+pub const LAST_RELEASE: &str = "0.1.5";
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterCapabilities {
     pub features: DataFeatures,
@@ -72,6 +75,8 @@ pub struct DataFeatures(pub u8);
 
 impl DataFeatures {
     pub const ALL: Self = Self::before(DataFeature::End);
+    /// What [`LAST_RELEASE`] understands. A board with fewer features counts as unreachable.
+    pub const LAST_RELEASE: Self = Self(13);
     pub const NONE: Self = Self(0);
 
     pub const fn before(feature: DataFeature) -> Self {

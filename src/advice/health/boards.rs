@@ -5,13 +5,17 @@
 
 use fogfun_core::admin::reasons::{Exclusion, LinkFailure};
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinStatus};
+use fogfun_core::support::LAST_RELEASE;
 
 use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, is_damaged, keeps_no_copy, pod};
 
 /// Reports only the gravest problem, because the lesser ones usually follow from it.
 pub(super) fn check_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
-    if let Some(problem) = check_exclusion(cluster, platform).or_else(|| check_admission(cluster)) {
-        return Some(problem);
+    let gravest = check_exclusion(cluster, platform)
+        .or_else(|| check_too_old(cluster))
+        .or_else(|| check_admission(cluster));
+    if gravest.is_some() {
+        return gravest;
     }
     if cluster.waits.is_some() {
         return check_missing_majority(cluster);
@@ -58,6 +62,23 @@ fn check_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Probl
         );
     }
     None
+}
+
+/// Reports the boards that count as unreachable because of their version.
+fn check_too_old(cluster: &ClusterStatus) -> Option<Problem> {
+    if cluster.too_old.is_empty() {
+        return None;
+    }
+
+    let names = cluster.too_old.join(", ");
+    let text = format!("Boards with a FogFun older than {LAST_RELEASE} count as unreachable: {names}");
+    if cluster.waits.is_none() {
+        let advice = "Stop each of them, upgrade it, and start it again. It catches up automatically.";
+        return Some(Problem::new(AlarmKind::BoardTooOld, text, advice));
+    }
+    let advice = "Stop all boards, upgrade each of them, and then start them again. Or give this board its \
+        earlier version back. Nothing acknowledged is lost either way.";
+    Some(Problem::new(AlarmKind::BoardTooOld, text, advice).halting())
 }
 
 /// Reports what keeps a board from joining.

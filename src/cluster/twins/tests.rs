@@ -83,14 +83,6 @@ fn one_of_two_twins_that_started_in_the_same_instant_yields() {
 }
 
 #[test]
-fn a_process_yields_to_a_twin_whose_version_cannot() {
-    let released =
-        ProcessIntroduction { age_us: None, ..TwinDetector::new(at(10), MEMBER, 8).introduce(at(20)) };
-    let mut original = TwinDetector::new(at(0), MEMBER, 7);
-    assert_eq!(original.handle_introduction(at(20), at(20), &released), ConnectionDecision::Yield);
-}
-
-#[test]
 fn a_checking_process_yields_to_a_running_twin_and_to_a_checking_one_with_a_higher_number() {
     let checking = |process| {
         let mut twins = TwinDetector::new(at(0), MEMBER, process);

@@ -169,6 +169,7 @@ catalogue! {
         Joins = "joins",
         UnknownName = "unknown-name",
         RelayFailed = "relay-failed",
+        BoardTooOld = "board-too-old",
         TwoModules = "two-modules",
         TwoPrograms = "two-programs",
         TwoUsersFiles = "two-users-files",

@@ -542,6 +542,9 @@ pub struct ClusterStatus {
     pub joining: Vec<String>,
     /// Boards whose state belongs to another cluster.
     pub refused: Vec<String>,
+    /// Running boards that count as unreachable, because they are older than the last release.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub too_old: Vec<String>,
     /// Boards that run a different module.
     pub other_module: Vec<String>,
     /// Members whose size limits are lower than this board's, because they have less memory or an older
@@ -617,7 +620,7 @@ impl ClusterStatus {
         let is_founding = !is_member && self.outside.is_none();
         match name {
             "links" | "set_aside" | "twins" | "other_number" | "starting" => true,
-            "stopping" | "replacement" | "backups" => true,
+            "stopping" | "replacement" | "backups" | "too_old" => true,
             "spare" | "joins" => is_founding,
             "relay_failure" | "http_relay" => true,
             "waits" | "away" => is_founding || is_member,

@@ -11,15 +11,17 @@
 //! | … | the host's name |
 //! | 1 | 1 while the board [looks](super::links::PeerLinks::check_for_clones) whether it may take part |
 //! | 8 | the cluster's id; 0 while the board is not a member |
-//! | 8 | the age of the process in microseconds. Earlier versions end before this field |
+//! | 8 | the age of the process in microseconds |
 //! | 1 | the number of processes that the board knows to be [shut out](fogfun_cluster::twins) |
 //! | 8 each | their random numbers |
+//! | 1 | the board's [`DataFeatures`]. Version 0.1.5 ends before this field |
 //!
 //! Numbers are little-endian. Later versions may append fields.
 
 use bytes::Bytes;
 use fogfun_cluster::BoardId;
 use fogfun_cluster::twins::ProcessIntroduction;
+use fogfun_core::support::DataFeatures;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HandshakeMessage {
@@ -32,16 +34,27 @@ pub(super) struct HandshakeMessage {
     /// link until that check is over.
     pub(super) checks: bool,
     pub(super) cluster: u64,
-    /// How long the sender's process has been running. `None` if its version of FogFun does not send this
-    /// field.
-    pub(super) age_us: Option<u64>,
+    /// How long the sender's process has been running.
+    pub(super) age_us: u64,
     pub(super) shut_out: Vec<u64>,
+    pub(super) features: Option<DataFeatures>,
 }
 
 impl HandshakeMessage {
     pub(super) fn new(sender: ProcessIntroduction, port: u16, host: String, cluster: u64) -> Self {
         let ProcessIntroduction { board, process, is_checking, age_us, shut_out } = sender;
-        Self { board: board.0, start: process, port, host, checks: is_checking, cluster, age_us, shut_out }
+        let features = Some(DataFeatures::ALL);
+        Self {
+            board: board.0,
+            start: process,
+            port,
+            host,
+            checks: is_checking,
+            cluster,
+            age_us,
+            shut_out,
+            features,
+        }
     }
 
     pub(super) fn introduction(&self) -> ProcessIntroduction {
@@ -55,19 +68,19 @@ impl HandshakeMessage {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let Self { board, start, port, host, checks, cluster, age_us, shut_out } = self;
+        let Self { board, start, port, host, checks, cluster, age_us, shut_out, features } = self;
         let numbers =
             [&VERSION.to_le_bytes()[..], &board.to_le_bytes(), &start.to_le_bytes(), &port.to_le_bytes()];
         // Linux limits host names to 64 bytes.
         let length = u8::try_from(host.len()).unwrap_or(0);
         let mut bytes = [MAGIC, &numbers.concat(), &[length], host.as_bytes(), &[u8::from(*checks)]].concat();
         bytes.extend(cluster.to_le_bytes());
-        if let Some(age_us) = age_us {
-            let count = u8::try_from(shut_out.len()).unwrap_or(u8::MAX);
-            bytes.extend(age_us.to_le_bytes());
-            bytes.push(count);
-            bytes.extend(shut_out.iter().take(count.into()).flat_map(|process| process.to_le_bytes()));
-        }
+        bytes.extend(age_us.to_le_bytes());
+
+        let count = u8::try_from(shut_out.len()).unwrap_or(u8::MAX);
+        bytes.push(count);
+        bytes.extend(shut_out.iter().take(count.into()).flat_map(|process| process.to_le_bytes()));
+        bytes.extend(features.map(|features| features.0));
         bytes.into()
     }
 
@@ -89,12 +102,10 @@ impl HandshakeMessage {
         let (host, rest) = rest.split_at_checked(usize::from(*length)).ok_or_else(invalid)?;
         let (checks, rest) = rest.split_first().ok_or_else(invalid)?;
         let (cluster, rest) = rest.split_first_chunk().ok_or_else(invalid)?;
-        let (age_us, shut_out) = match rest.split_first_chunk() {
-            Some((age_us, rest)) => {
-                (Some(u64::from_le_bytes(*age_us)), decode_processes(rest).ok_or_else(invalid)?)
-            }
-            None => (None, Vec::new()),
-        };
+        // A build that ends here must get as far as its gossip, so that it is named as too old.
+        let (age_us, rest) = rest.split_first_chunk().unwrap_or((&[u8::MAX; 8], &[0]));
+        let (count, rest) = rest.split_first().ok_or_else(invalid)?;
+        let (shut_out, rest) = rest.split_at_checked(8 * usize::from(*count)).ok_or_else(invalid)?;
 
         Ok(Self {
             board: u64::from_le_bytes(*board),
@@ -103,16 +114,11 @@ impl HandshakeMessage {
             host: String::from_utf8_lossy(host).into_owned(),
             checks: *checks != 0,
             cluster: u64::from_le_bytes(*cluster),
-            age_us,
-            shut_out,
+            age_us: u64::from_le_bytes(*age_us),
+            shut_out: shut_out.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect(),
+            features: rest.first().copied().map(DataFeatures),
         })
     }
-}
-
-fn decode_processes(bytes: &[u8]) -> Option<Vec<u64>> {
-    let (count, rest) = bytes.split_first()?;
-    let numbers = rest.as_chunks::<8>().0.get(..usize::from(*count))?;
-    Some(numbers.iter().copied().map(u64::from_le_bytes).collect())
 }
 
 const MAGIC: &[u8] = b"fogfun";
@@ -132,23 +138,24 @@ mod tests {
             host,
             checks: true,
             cluster: 4,
-            age_us: None,
-            shut_out: Vec::new(),
+            age_us: 5,
+            shut_out: vec![6],
+            features: Some(DataFeatures(15)),
         };
-        let bytes =
-            *b"fogfun\x01\0\x02\x01\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\xa5\x1b\x05attic\x01\x04\0\0\0\0\0\0\0";
-        assert_eq!(handshake.encode(), &bytes[..]);
+        let earliest =
+            b"fogfun\x01\0\x02\x01\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\xa5\x1b\x05attic\x01\x04\0\0\0\0\0\0\0";
+        let released = [&earliest[..], b"\x05\0\0\0\0\0\0\0\x01\x06\0\0\0\0\0\0\0"].concat();
+        let bytes = [&released[..], b"\x0f"].concat();
+        assert_eq!(handshake.encode(), bytes);
         assert_eq!(HandshakeMessage::decode(&bytes).as_ref(), Ok(&handshake));
-        let handshake = HandshakeMessage { age_us: Some(5), shut_out: vec![6], ..handshake };
-        let longer = [&bytes[..], b"\x05\0\0\0\0\0\0\0\x01\x06\0\0\0\0\0\0\0"].concat();
-        assert_eq!(handshake.encode(), longer);
-        HandshakeMessage::decode(&longer[..longer.len() - 1]).unwrap_err();
-        assert_eq!(
-            HandshakeMessage::decode(&[&longer[..], b"more"].concat()),
-            Ok(handshake),
-            "of a later version"
-        );
-        for end in 0..bytes.len() {
+
+        let later = [&bytes[..], b"more"].concat();
+        assert_eq!(HandshakeMessage::decode(&later).as_ref(), Ok(&handshake));
+        assert_eq!(HandshakeMessage::decode(&released), Ok(HandshakeMessage { features: None, ..handshake }));
+        assert_eq!(HandshakeMessage::decode(earliest).unwrap().features, None);
+
+        HandshakeMessage::decode(&released[..released.len() - 1]).unwrap_err();
+        for end in 0..earliest.len() {
             HandshakeMessage::decode(&bytes[..end]).unwrap_err();
         }
         let mut newer = bytes;

@@ -14,6 +14,7 @@
 //!   are at most [`HANDSHAKES_MAX`] such clients.
 //! - Only [`PeerLinks::turn`] blocks. Frames, queues and handshakes are bounded.
 //! - A frame may be lost when its link closes or its queue is full. Frames on one link stay in order.
+//! - A board that is [too old](release_check) counts as having no link.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -35,6 +36,7 @@ use fogfun_core::limits::Limit;
 use fogfun_process::bell::PollWaker;
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
+use release_check::PeerRelease;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
 
@@ -63,9 +65,6 @@ pub struct PeerLinks {
     /// This board's own address, learned when a connection that it dialled turned out to lead to itself.
     own_address: Option<SocketAddr>,
     twins: TwinDetector,
-    /// The twins (processes that duplicate another board's identity) that were recently refused a link, by
-    /// address.
-    refused: BTreeMap<SocketAddr, clone_check::RefusedTwin>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
@@ -162,6 +161,7 @@ struct PeerLink {
     /// The random number that the peer's process chose at its start. It changes when the peer restarts.
     start: u64,
     address: SocketAddr,
+    release: PeerRelease,
     /// When bytes last arrived.
     heard: Instant,
     frames_dropped: u64,
@@ -189,7 +189,6 @@ impl PeerLinks {
             own: OwnIdentity { board, port, host: sensors::host_name(), cluster: 0 },
             own_address: None,
             twins: TwinDetector::new(clock::now(), BoardId(board), start),
-            refused: BTreeMap::new(),
             client,
             server,
             listener,
@@ -220,7 +219,8 @@ impl PeerLinks {
 
     /// The connected boards.
     pub fn boards(&self) -> Vec<u64> {
-        self.links.keys().copied().collect()
+        let supported = self.links.iter().filter(|(_, link)| link.release.is_supported());
+        supported.map(|(board, _)| *board).collect()
     }
 
     /// The addresses of this board's and the other board's end of their link.
@@ -288,7 +288,9 @@ impl PeerLinks {
 
     /// Queues a frame; it leaves with the next [`turn`](Self::turn). Without a link it is dropped.
     pub fn send(&mut self, board: u64, frame: Bytes) {
-        let Some(link) = self.links.get_mut(&board) else { return };
+        let Some(link) = self.links.get_mut(&board).filter(|link| link.release.is_supported()) else {
+            return;
+        };
         let Some(contact) = self.connections.get_mut(&link.connection) else { return };
         let waiting = contact.connection.outgoing_bytes();
         let largest_bytes = link.largest_bytes.min(waiting).max(frame.len());
@@ -502,16 +504,18 @@ impl PeerLinks {
         let Some(contact) = self.connections.get_mut(&number) else { return };
         let mut frames = Vec::new();
         let read = contact.connection.read(&mut self.buffer, FRAME_BYTES_MAX, &mut frames);
-        if let HandshakeStage::Linked(board) = contact.stage {
-            self.links.entry(board).and_modify(|link| link.heard = now);
-            self.events.push_back(LinkEvent::Heard { board });
+        if let HandshakeStage::Linked(board) = contact.stage
+            && let Some(link) = self.links.get_mut(&board)
+        {
+            link.heard = now;
+            if link.release.is_supported() {
+                self.events.push_back(LinkEvent::Heard { board });
+            }
         }
         // Deliver the frames that arrived before an error.
         for frame in frames {
             match self.connections.get(&number).map(|contact| contact.stage) {
-                Some(HandshakeStage::Linked(board)) => {
-                    self.events.push_back(LinkEvent::Frame { board, frame })
-                }
+                Some(HandshakeStage::Linked(board)) => self.on_frame(board, frame),
                 Some(HandshakeStage::Handshake(_)) => self.on_handshake(now, number, &frame),
                 Some(HandshakeStage::AwaitsClose(_)) | None => return,
             }
@@ -605,17 +609,22 @@ impl PeerLinks {
             connection: number,
             start: other.start,
             address,
+            release: PeerRelease::Unknown(Vec::new()),
             heard: Instant::now(),
             frames_dropped: 0,
             largest_bytes: 0,
         };
         if let Some(before) = self.links.insert(board, link) {
             self.connections.remove(&before.connection);
-            if before.start != other.start {
+            // The same process replaces its link without a gap, unless the new one must wait for gossip.
+            let is_seamless = before.start == other.start && other.features.is_some();
+            if before.release.is_supported() && !is_seamless {
                 self.events.push_back(LinkEvent::Closed { board });
             }
         }
-        self.events.push_back(LinkEvent::Opened { board });
+        if let Some(features) = other.features {
+            self.judge_release(board, features);
+        }
     }
 
     /// Drops a connection that is not needed, without reporting it.
@@ -627,8 +636,9 @@ impl PeerLinks {
         let Some(contact) = self.connections.remove(&number) else { return };
         match (contact.stage, contact.origin) {
             (HandshakeStage::Linked(board), _) => {
-                self.links.remove(&board);
-                self.events.push_back(LinkEvent::Closed { board });
+                if self.links.remove(&board).is_some_and(|link| link.release.is_supported()) {
+                    self.events.push_back(LinkEvent::Closed { board });
+                }
                 self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
             }
             (HandshakeStage::AwaitsClose(_), _) => {}
@@ -697,5 +707,6 @@ const KNOWN_TIME: Duration = Duration::from_secs(300);
 const KNOWN_MAX: usize = 64;
 
 mod clone_check;
+mod release_check;
 #[cfg(test)]
 mod tests;

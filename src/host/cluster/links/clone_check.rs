@@ -18,9 +18,7 @@ use fogfun_cluster::twins::ConnectionDecision;
 use fogfun_core::admin::AlarmKind;
 use fogfun_process::clock;
 
-use super::{
-    HANDSHAKE_TIME_MAX, HandshakeStage, KNOWN_MAX, LinkEvent, LinkOrigin, PeerConnection, PeerLinks,
-};
+use super::{HANDSHAKE_TIME_MAX, HandshakeStage, LinkEvent, LinkOrigin, PeerConnection, PeerLinks};
 use crate::cluster::handshake::HandshakeMessage;
 
 /// Why a board must not run with its data directory: another board or cluster uses a copy of the same data.
@@ -47,13 +45,6 @@ pub(super) struct CloneCheck {
 struct UndecidedTwin {
     address: SocketAddr,
     until: Instant,
-}
-
-/// A twin (a process that duplicates the identity of `board`) that is barred from the cluster, but keeps
-/// connecting under that identity.
-pub(super) struct RefusedTwin {
-    board: u64,
-    at: Instant,
 }
 
 impl PeerLinks {
@@ -83,14 +74,6 @@ impl PeerLinks {
         self.clone_check.take()?.conflict
     }
 
-    /// Returns the id and the name of each twin (a duplicate of another board) that this board keeps
-    /// refusing. These twins run an older version, which cannot detect by itself that it is barred from the
-    /// cluster.
-    pub fn refused_twins(&self) -> impl Iterator<Item = (u64, String)> {
-        let recent = self.refused.iter().filter(|(_, refused)| refused.at.elapsed() < REFUSED_TIME);
-        recent.map(|(address, refused)| (refused.board, self.name_at(*address)))
-    }
-
     /// Handles a handshake on connection `number`. Returns whether the connection may become a link.
     pub(super) fn admit(
         &mut self,
@@ -101,7 +84,6 @@ impl PeerLinks {
     ) -> bool {
         let Some(contact) = self.connections.get(&number) else { return false };
         let admission = self.twins.handle_introduction(clock::now(), contact.opened, &other.introduction());
-        self.refused.remove(&at);
         self.note_in_check(at, other);
         match admission {
             ConnectionDecision::Link => {}
@@ -110,7 +92,7 @@ impl PeerLinks {
                 self.await_decision(now, at);
                 self.forget(number);
             }
-            ConnectionDecision::Refuse => self.refuse(now, number, at, other),
+            ConnectionDecision::Refuse => self.refuse(now, number, at),
             ConnectionDecision::Yield => {
                 self.stay_out(at, other);
                 self.forget(number);
@@ -164,24 +146,16 @@ impl PeerLinks {
     }
 
     /// Refuses a link to a twin (a duplicate of another board) that is barred from the cluster, and informs
-    /// the twin if its version supports that.
-    fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &HandshakeMessage) {
+    /// the twin.
+    fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr) {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
         contact.stage = HandshakeStage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
-        match (other.age_us, contact.origin) {
-            (Some(_), LinkOrigin::Dialled(_)) => contact.connection.push(handshake),
+        match contact.origin {
+            LinkOrigin::Dialled(_) => contact.connection.push(handshake),
             // This board may have sent its handshake before it barred the duplicate board. After the close,
             // that board dials again and gets the current handshake.
-            (Some(_), LinkOrigin::Accepted) => self.forget(number),
-            // This duplicate board runs a version too old to understand that it is barred. Keeping the
-            // connection open stops it from dialling again at once.
-            (None, _) => {
-                self.refused.retain(|_, refused| now < refused.at + REFUSED_TIME);
-                if self.refused.len() < KNOWN_MAX {
-                    self.refused.insert(at, RefusedTwin { board: other.board, at: now });
-                }
-            }
+            LinkOrigin::Accepted => self.forget(number),
         }
         let name = self.name_at(at);
         let text = format!("{name} is refused: it has the same identity as another board");
@@ -219,6 +193,3 @@ impl PeerLinks {
 /// How long the startup check waits for a twin (a board with the same identity) that stalls in its own check.
 /// If that twin resumes later, a later handshake bars one of the two from the cluster.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long `status` lists a refused twin (a duplicate of another board) after its last connection attempt. A
-/// running twin tries twice in this time.
-const REFUSED_TIME: Duration = Duration::from_secs(15);

@@ -58,6 +58,11 @@ pub(super) fn check_for_life(
     watch: &MissingMemberWatch,
 ) -> Result<(), String> {
     watch.check(member).map_err(|refusal| StatusView::new(member, links, known).explain(&refusal))?;
+    if let Some(name) = links.too_old().first() {
+        return Err(format!(
+            "{name} is not lost, but runs an older FogFun: stop it, upgrade it, and start it again"
+        ));
+    }
     match links.stalled_peer() {
         Some(name) => Err(format!(
             "{name} accepts connections but does not answer, so it may be hung and not lost: restart it, or \

@@ -119,6 +119,7 @@ impl<'m> StatusView<'m> {
             links: self.links.status(),
             set_aside,
             twins: self.twins(),
+            too_old: self.links.too_old(),
             backups: self.backups(),
             other_number: self.describe_other_number(),
             relay_failure: self.member.about().relay_failure.clone(),
@@ -254,8 +255,7 @@ impl<'m> StatusView<'m> {
     /// the id that each has copied, and its name.
     pub(super) fn twins_in_reach(&self) -> Vec<(BoardId, String)> {
         let linked = self.connected().filter_map(|(board, row)| Some((row.twin_of?, self.name_of(board))));
-        let refused = self.links.refused_twins().map(|(board, name)| (BoardId(board), name));
-        linked.chain(refused).take(MEMBERS_MAX).collect()
+        linked.take(MEMBERS_MAX).collect()
     }
 
     /// Returns the twins (duplicates of another board) that are barred from the cluster, as seen by this
