@@ -15,30 +15,35 @@ use crate::support::subscriber::Subscriber;
 use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
-const ARCHIVE: &str = "fab3bac/cluster";
+/// Those of 0.1.2 note that all members have its features, and have a crossing field in the outputs' outbox.
+const ARCHIVES: [&str; 2] = ["da97ada/cluster", "fab3bac/cluster"];
 const OUTPUTS: [&str; 2] = ["home/alarm/attic", "valve/attic"];
 const FIELDS: [&str; 2] = ["total/attic", "home/attic/power"];
 
 #[test]
 fn three_boards_send_each_waiting_result_once_and_in_order() {
-    assert_cluster_is_whole(&[0, 1, 2]);
+    for archive in ARCHIVES {
+        assert_cluster_is_whole(archive, &[0, 1, 2]);
+    }
 }
 
 /// Each board is absent once, so that another one must have a whole copy.
 #[test]
 fn any_two_boards_have_all_waiting_results() {
-    for present in [[0, 1], [0, 2], [1, 2]] {
-        assert_cluster_is_whole(&present);
+    for archive in ARCHIVES {
+        for present in [[0, 1], [0, 2], [1, 2]] {
+            assert_cluster_is_whole(archive, &present);
+        }
     }
 }
 
 /// Starts the boards with these numbers, and lets the meter count on to 60.
-fn assert_cluster_is_whole(present: &[usize]) {
+fn assert_cluster_is_whole(archive: &str, present: &[usize]) {
     let Some(path) = path_with_sdk() else { return };
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let subscriber = Subscriber::start(broker.port, Version::Mqtt5, "s", "#", Qos::ExactlyOnce);
 
-    let mut boards = boards_of(present);
+    let mut boards = boards_of(archive, present);
     let address = format!("127.0.0.1:{}", broker.port);
     for board in &mut boards {
         board.start_with(&[("PATH", &path), ("PYTHONPATH", MODULE), ("BROKER", &address)]);
@@ -72,15 +77,15 @@ fn assert_cluster_is_whole(present: &[usize]) {
 }
 
 /// Returns the stopped boards with these numbers. They have other ports than in the sample, and another key.
-fn boards_of(present: &[usize]) -> Vec<Node> {
+fn boards_of(archive: &str, present: &[usize]) -> Vec<Node> {
     let module = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n";
     let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let all = boards::with_binary(Path::new(env!("CARGO_BIN_EXE_fogfun")), module, &places);
 
     let mut boards = Vec::new();
     for (number, mut board) in all.into_iter().enumerate().filter(|(number, _)| present.contains(number)) {
-        unpack_folder(ARCHIVE, &format!("board{number}"), &board);
-        assert!(tar(ARCHIVE, &board).arg("app.py").status().unwrap().success());
+        unpack_folder(archive, &format!("board{number}"), &board);
+        assert!(tar(archive, &board).arg("app.py").status().unwrap().success());
         board.add_arguments(&["--page", "off"]);
         boards.push(board);
     }

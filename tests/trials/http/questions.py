@@ -1,9 +1,8 @@
 """Tests questions on three boards on loopback, while leaders are killed and frozen.
 
-    tests/trials/http/run questions FOGFUN [EARLIER]
+    tests/trials/http/run questions FOGFUN
 
-FOGFUN is the path of the binary. EARLIER is that of a release without named placeholders, which then runs on
-one board. PYTHON names a Python that has StateFun's SDK.
+FOGFUN is the path of the binary. PYTHON names a Python that has StateFun's SDK.
 """
 
 import json
@@ -21,7 +20,7 @@ ORDERS_PER_ROUND = 5
 
 MODULE = """
 kind: fogfun.python.v1/app
-spec: {file: FILE}
+spec: {file: app.py}
 ---
 kind: fogfun.http.v1/ingress
 spec: {id: shop/http, port: "${PORT}"}
@@ -81,37 +80,22 @@ class Customer(Function, app=app):
         return answer.reason if isinstance(answer, Failed) else "paid"
 """
 
-EARLIER_APP = """
-from fogfun import App, Function, Output, on_request
-
-app = App("shop")
-
-class Customer(Function, app=app):
-    bank = Output("http://127.0.0.1:${BANK_PORT}/{id}", dict)
-
-    @on_request
-    def books(self):
-        return []
-"""
-
 
 class Shop:
     """Three boards, a bank behind a relay, and a service that never answers."""
 
-    def __init__(self, bed: Bed, programs: list[tuple[pathlib.Path, str]]) -> None:
+    def __init__(self, bed: Bed, program: pathlib.Path) -> None:
         self.bank = KeyedService()
         self.relay = Relay(self.bank.port)
         self.orders = 0
         self.nodes: list[Node] = []
         os.environ.update(BANK=f"http://127.0.0.1:{self.relay.port}", CLOSED=f"http://127.0.0.1:{bed.port()}")
-        os.environ.update(BANK_PORT=str(self.relay.port), PYTHONPATH=str(PYTHON_MODULE))
+        os.environ.update(PYTHONPATH=str(PYTHON_MODULE))
         os.environ["PATH"] = f"{pathlib.Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-        for name, source in [("app", APP), ("earlier", EARLIER_APP)]:
-            bed.write(f"{name}.py", source)
-            bed.write(f"{name}.yaml", MODULE.replace("FILE", f"{name}.py"))
-        for number, options in enumerate(cluster_options(bed, programs[0][0], len(programs))):
-            program, module = programs[number]
-            self.nodes.append(Node(bed, program, f"node{number}", module, *options, ports=["PORT"]))
+        bed.write("app.py", APP)
+        bed.write("app.yaml", MODULE)
+        for number, options in enumerate(cluster_options(bed, program, 3)):
+            self.nodes.append(Node(bed, program, f"node{number}", "app.yaml", *options, ports=["PORT"]))
 
     def leader(self) -> Node:
         return serving(self.nodes)
@@ -157,7 +141,7 @@ def crash_all(nodes: list[Node]) -> None:
 
 
 def try_faults(bed: Bed, program: pathlib.Path) -> None:
-    shop = Shop(bed, [(program, "app.yaml")] * 3)
+    shop = Shop(bed, program)
     for fault in [crash_leader, freeze_leader, crash_all] * 2:
         shop.order()
         with shop.relay.losing_answers():
@@ -183,33 +167,11 @@ def check_commands(shop: Shop) -> None:
     claim("`timers` and `state` show an open question, and `why` shows its answer")
 
 
-def try_earlier_board(bed: Bed, program: pathlib.Path, earlier: pathlib.Path) -> None:
-    shop = Shop(bed, [(program, "app.yaml"), (program, "app.yaml"), (earlier, "earlier.yaml")])
-    *_, old = shop.nodes
-    while shop.leader() is old:
-        crash_leader(shop.nodes)
-    reason = shop.reply("ada/pay_signed")
-    assert "older FogFun" in reason and not shop.bank.counted, reason
-    claim(f"with an earlier board a question with a token fails: {reason}")
-    claim(f"one without a token gets: {shop.reply('ada/pay')}")
-    old.kill()
-    changes = {earlier: program, "earlier.yaml": "app.yaml"}
-    old.program = program
-    old.command = [changes.get(word, word) for word in old.command]
-    old.start()
-    until("a question is answered", lambda: shop.reply("ada/pay_signed") == "paid", pause=0.5)
-    claim("after that board's upgrade it is answered")
-
-
 def main(arguments: list[str]) -> None:
-    if len(arguments) not in (1, 2):
+    if len(arguments) != 1:
         sys.exit(__doc__)
-    program, *earlier = (pathlib.Path(argument).resolve(strict=True) for argument in arguments)
     with Bed() as bed:
-        try_faults(bed, program)
-    if earlier:
-        with Bed() as bed:
-            try_earlier_board(bed, program, *earlier)
+        try_faults(bed, pathlib.Path(arguments[0]).resolve(strict=True))
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """The parts of tests/trials/upgrade/run: boards.py FOGFUN SOURCES EARLIER_FOGFUN EARLIER_SOURCES [PART...]
 
-Version 0.1.2 sends the crossing field `power` in the session of the outputs, and later versions send it in
-that of the fields. While an egress changes its session, the trial stalls only the former one. So a result
-that does not wait for that session overtakes the older ones.
+Version 0.1.2 is too old to form a cluster with this one. It sends the crossing field `power` in the session
+of the outputs, and later versions send it in that of the fields. While an egress changes its session, the
+trial stalls only the former one. So a result that does not wait for that session overtakes the older ones.
 """
 
 from __future__ import annotations
@@ -10,9 +10,10 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import subprocess
 import sys
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from broker import Broker, StallingRelay
 from processes import Bed, Node, claim, cluster_options, serving, until
@@ -29,8 +30,6 @@ TOPICS = [TOTAL, POWER, ALARM, VALVE]
 # Each is a part of a client id.
 OUTPUTS = b"-mqtt-outputs-"
 FIELDS = b"-mqtt-fields-"
-OWN_OF_POWER = b"power"
-OWN_SESSIONS = [OWN_OF_POWER, b"total", b"alarm", b"valve"]
 
 MODULE = """kind: fogfun.python.v1/app
 spec: {file: app.py}
@@ -38,7 +37,6 @@ spec: {file: app.py}
 kind: fogfun.mqtt.v1/broker
 spec:
   address: mqtt://127.0.0.1:%d
-  %s
 """
 
 
@@ -47,21 +45,21 @@ class Version(NamedTuple):
     sources: str
 
 
-def try_upgrade(bed: Bed, new: Version, old: Version) -> None:
+def try_jump(bed: Bed, new: Version, old: Version) -> None:
     cluster = Cluster(bed, old)
     cluster.relay.stall_only(OUTPUTS, FIELDS)
     cluster.count()
 
-    first, second, last = cluster.standbys_first()
-    cluster.install(first, new)
-    cluster.install(second, new)
-    cluster.crash_leader()
-    cluster.hand_over(last)
-    cluster.install(last, new)
+    for board in cluster.boards:
+        board.stop()
+    for board in cluster.boards:
+        board.switch_to(new)
+        board.start()
 
     cluster.relay.stall_only(OUTPUTS)
+    cluster.count()
     cluster.crash_while_sending()
-    cluster.check_results("an upgrade, with takeovers by both versions")
+    cluster.check_results("an upgrade with all boards stopped")
     cluster.check_order_of_outputs()
 
     cluster.relay.stall_only(OUTPUTS)
@@ -70,78 +68,63 @@ def try_upgrade(bed: Bed, new: Version, old: Version) -> None:
     claim("after the upgrade, the crossing field does not wait for the outputs")
 
 
-def try_mixed(bed: Bed, new: Version, old: Version) -> None:
-    """While one board has 0.1.2, a newer leader gives the crossing field a session of its own."""
+def try_one_new(bed: Bed, new: Version, old: Version) -> None:
     cluster = Cluster(bed, old)
-    first, second, last = cluster.standbys_first()
-    cluster.install(first, new)
-    cluster.install(second, new)
+    board, *older = cluster.standbys_first()
+    board.stop()
+    base = bed.directory / board.name / "base/data.mdb"
+    stored = base.read_bytes()
+    board.switch_to(new)
+    board.start()
 
-    for leader, successor, former_session in [(first, last, OWN_OF_POWER), (last, first, OUTPUTS)]:
-        cluster.hand_over(leader)
-        cluster.await_results(*TOPICS)
-        cluster.relay.stall_only(former_session)
-        cluster.count()
+    board.await_too_old(older)
+    position = board.log_position()
+    cluster.count_on()
+    cluster.await_results(*TOPICS)
+    claim("two old boards work on beside a new one, which names them")
 
-        cluster.hand_over(successor)
-        cluster.crash_while_sending()
-        cluster.check_results(f"a takeover by the {'older' if successor is last else 'newer'} version")
+    health = board.run("status", "--healthy")
+    assert health.returncode != 0 and "Stop all boards" in health.stderr, health
+    recovery = board.run("cluster", "recover", "--yes")
+    assert recovery.returncode != 0 and "is not lost" in recovery.stderr, recovery
+    claim("the new board is unhealthy, names the steps, and refuses a recovery")
 
-    cluster.hand_over(first)
-    cluster.relay.stall_only(OWN_OF_POWER)
+    assert board.log_position() == position
+    board.stop()
+    assert base.read_bytes() == stored
+    claim("its log has no new entry or term, and its base is unchanged")
+
+    board.switch_to(old)
+    board.start()
     cluster.count()
-    cluster.install(last, new)
-    cluster.crash_while_sending()
-    cluster.check_results("the upgrade of the last standby")
-    cluster.check_order_of_outputs()
+    cluster.hand_over(board)
+    cluster.check_results("that board's return to its old version")
+    assert "damaged" not in board.log() and "copying" not in board.log()
 
 
-def try_abandoned(bed: Bed, new: Version, old: Version) -> None:
-    cluster = Cluster(bed, old)
-    cluster.relay.stall_only(OUTPUTS)
-    cluster.count()
-
-    for version in [new, old]:
-        for board in cluster.standbys_first():
-            cluster.install(board, version)
-        cluster.crash_while_sending()
-
-    cluster.check_results("a return to 0.1.2 before the crossing field has changed its session")
-    cluster.check_order_of_outputs()
-
-
-def try_separated(bed: Bed, new: Version, old: Version) -> None:
+def try_two_new(bed: Bed, new: Version, old: Version) -> None:
     cluster = Cluster(bed, old)
     cluster.relay.stall_only(OUTPUTS, FIELDS)
     cluster.count()
-    for board in cluster.standbys_first():
-        cluster.install(board, new)
+    *newer, older = cluster.standbys_first()
+    for board in newer:
+        board.stop()
+        board.switch_to(new)
+        board.start()
 
-    cluster.write_module("oneSession: false")
-    cluster.crash_all()
-    cluster.crash_while_sending()
-    cluster.check_results("an upgrade and `oneSession: false`")
+    for board in newer:
+        board.await_too_old([older])
+    until("the old board has lost its majority", lambda: not older.is_serving())
+    serving(newer)
+    position = older.log_position()
+    cluster.count_on()
+    assert all(board.run("status", "--healthy").returncode == 0 for board in newer)
+    assert older.log_position() == position
+    claim("two new boards work on and are healthy, and the old one gets none of their data")
 
-    cluster.relay.stall_only(*OWN_SESSIONS)
-    cluster.count()
-    cluster.write_module("")
-    cluster.crash_all()
-    cluster.crash_while_sending()
-    cluster.check_results("the return to shared sessions")
-
-
-def try_back(bed: Bed, new: Version, old: Version) -> None:
-    cluster = Cluster(bed, new)
-    cluster.relay.stall_only(OUTPUTS, FIELDS)
-    cluster.count()
-
-    for board in cluster.standbys_first():
-        cluster.install(board, old)
-    cluster.relay.stall_only(FIELDS)
-    cluster.crash_while_sending()
-
-    # Version 0.1.2 does not wait for the results of `power` in the outbox of the fields.
-    cluster.check_results("a return to 0.1.2, which may reorder only the crossing field", unordered=POWER)
+    cluster.install(older, new)
+    cluster.hand_over(older)
+    cluster.check_results("the upgrade of the last board")
     cluster.check_order_of_outputs()
 
 
@@ -168,28 +151,23 @@ class Cluster:
     """Three boards and their broker. After each change or fault, the meters count one more round."""
 
     def __init__(self, bed: Bed, version: Version) -> None:
-        self.bed = bed
         self.broker = Broker(bed)
         self.relay = StallingRelay(self.broker.port)
         self.counted = 0
 
         shutil.copy(Path(__file__).with_name("app.py"), bed.directory)
-        self.write_module("")
+        bed.write("module.yaml", MODULE % self.relay.port)
         options = cluster_options(bed, version.program, 3)
         self.boards = [Board(bed, version, f"board{number}", options[number]) for number in range(3)]
         self.count()
         self.await_results(*TOPICS)
-
-    def write_module(self, broker_key: str) -> None:
-        self.bed.write("module.yaml", MODULE % (self.relay.port, broker_key))
 
     def standbys_first(self) -> list[Board]:
         leader = serving(self.boards)
         return sorted(self.boards, key=lambda board: board is leader)
 
     def install(self, board: Board, version: Version) -> None:
-        board.process.terminate()
-        board.process.wait()
+        board.stop()
         board.switch_to(version)
         board.start()
         self.count()
@@ -223,6 +201,9 @@ class Cluster:
 
     def count(self) -> None:
         until("both standbys are up to date", self.is_whole, pause=0.3)
+        self.count_on()
+
+    def count_on(self) -> None:
         self.counted += CALLS_PER_ROUND
         until(f"the meters have counted to {self.counted}", self.ask_to_count, pause=0.3)
 
@@ -250,7 +231,7 @@ class Cluster:
             lambda: all(len(set(self.broker.numbers(topic))) == self.counted for topic in topics),
         )
 
-    def check_results(self, situation: str, unordered: str | None = None) -> None:
+    def check_results(self, situation: str) -> None:
         self.relay.stall_only()
         self.await_results(*TOPICS)
         # A result that is sent twice would precede those of this round.
@@ -260,8 +241,6 @@ class Cluster:
         for pattern in TOPICS:
             for meter in METERS:
                 numbers = self.broker.numbers(pattern % meter)
-                if pattern == unordered:
-                    numbers.sort()
                 assert numbers == list(range(1, self.counted + 1)), f"{pattern % meter}: {numbers}"
         assert "home/" not in serving(self.boards).ask("dlq", "list")
         claim(
@@ -291,14 +270,28 @@ class Board(Node):
             Path(link).unlink(missing_ok=True)
             Path(link).symlink_to(target)
 
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait()
 
-PARTS_FROM_0_1_2 = {
-    "upgrade": try_upgrade,
-    "mixed": try_mixed,
-    "abandoned": try_abandoned,
-    "separated": try_separated,
-    "back": try_back,
-}
+    def run(self, *command: str) -> subprocess.CompletedProcess[str]:
+        return self.bed.run(self.program, *command, "--data", self.name)
+
+    def cluster_status(self) -> dict[str, Any]:
+        return self.status().get("node", {}).get("cluster", {})
+
+    def await_too_old(self, others: list[Board]) -> None:
+        names = sorted(other.address for other in others)
+        until(f"{self.name} names {names}", lambda: sorted(self.cluster_status().get("too_old", [])) == names)
+
+    def log_position(self) -> tuple[int, int]:
+        """Returns the board's term, and the index of its last entry."""
+        cluster = self.cluster_status()
+        [own] = [board for board in cluster["boards"] if board["name"] == "this board"]
+        return cluster["term"], own["synced"]
+
+
+PARTS_FROM_0_1_2 = {"jump": try_jump, "one-new": try_one_new, "two-new": try_two_new}
 PARTS = {**PARTS_FROM_0_1_2, "last": try_last_release}
 
 
