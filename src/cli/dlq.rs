@@ -191,7 +191,7 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
-    if calls_function(data, egress) {
+    if delivers_to_function(data, egress) {
         print("The function may have stored this result, so `fogfun dlq retry` keeps its key.");
         print("If a call still hangs, later results wait until it returns or the node restarts.");
     } else {
@@ -200,10 +200,10 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn calls_function(data: &Path, egress: &str) -> bool {
+fn delivers_to_function(data: &Path, egress: &str) -> bool {
     let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return false };
     let Ok(status) = Status::decode(&line) else { return false };
-    status.connectors().any(|connector| connector.name == egress && connector.calls_function)
+    status.connectors().any(|it| it.name == egress && it.calls_function && !it.answers_questions)
 }
 
 fn filter(

@@ -9,8 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
-use fogfun_core::function::{AsyncOperation, panicked};
+use fogfun_core::function::{AsyncOperation, FunctionError, panicked};
 use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::extension::{BatchStop, StopCause};
@@ -74,8 +75,15 @@ impl ConnectorDriver for FunctionEgressDriver {
         let task = async move {
             let deliveries = TypedValue::new(DELIVERIES_TYPENAME, call.deliveries.clone());
             let outcome = match application.operations.get(&config.function) {
-                Some(operation) => run_operation(Arc::clone(operation), deliveries).await,
-                None => call_program(&application, &programs, &config.function, deliveries).await,
+                Some(operation) => {
+                    outcome_of_operation(run_operation(Arc::clone(operation), deliveries).await)
+                }
+                None => {
+                    let function = &config.function;
+                    let (outcome, retry) =
+                        call_program(&application, &programs, function, deliveries, CallKind::Ordinary).await;
+                    outcome_of(&outcome, retry)
+                }
             };
             if is_under_dev() {
                 show(&config.name, &call, &outcome);
@@ -87,23 +95,32 @@ impl ConnectorDriver for FunctionEgressDriver {
     }
 }
 
-async fn run_operation(operation: Arc<dyn AsyncOperation>, deliveries: TypedValue) -> DeliveryOutcome {
-    let result = smol::unblock(move || {
-        catch_unwind(AssertUnwindSafe(|| operation.run(&deliveries)))
+pub(crate) async fn run_operation(
+    operation: Arc<dyn AsyncOperation>,
+    argument: TypedValue,
+) -> Result<TypedValue, FunctionError> {
+    let run = move || {
+        catch_unwind(AssertUnwindSafe(|| operation.run(&argument)))
             .unwrap_or_else(|panic| Err(panicked(&*panic)))
-    });
-    let Err(error) = result.await else { return DeliveryOutcome::Returned };
+    };
+    smol::unblock(run).await
+}
+
+fn outcome_of_operation(result: Result<TypedValue, FunctionError>) -> DeliveryOutcome {
+    let Err(error) = result else { return DeliveryOutcome::Returned };
     let text = printable(error.to_string().as_bytes());
     if error.is_terminal() { DeliveryOutcome::Refused(text) } else { DeliveryOutcome::Failed(text) }
 }
 
-/// Invokes a function type that has no state and no effects, with one message.
-async fn call_program(
-    application: &Application,
+/// Invokes a function type that has no state, with one message. Returns the outcome, and the endpoint's
+/// policy by which it is judged.
+pub(crate) async fn call_program<'a>(
+    application: &'a Application,
     programs: &ProgramRunner,
     function: &TypeName,
-    deliveries: TypedValue,
-) -> DeliveryOutcome {
+    argument: TypedValue,
+    kind: CallKind,
+) -> (CallOutcome, &'a RetryPolicy) {
     let Some(FunctionBinding::Remote(endpoint)) = application.binding(function) else {
         unreachable!("the application was linked")
     };
@@ -116,32 +133,38 @@ async fn call_program(
 
     let recipient = RecipientKind::Program;
     let extension = recipient.extension(application.named_zone().as_ref());
-    let message = Envelope { caller: None, value: deliveries, headers: None };
+    let message = Envelope { caller: None, value: argument, headers: None };
     let call = CallAttempt {
         number: CallNumber(0),
         endpoint,
         url,
         body: encode_request_for(recipient, &extension, &target, [].into_iter(), [&message].into_iter()),
-        kind: CallKind::Ordinary,
+        kind,
         is_extra: false,
         reply_bytes_max: None,
     };
-    outcome_of(&programs.perform(&call).await, &config.retry)
+    (programs.perform(&call).await, &config.retry)
+}
+
+/// Returns the program's reply, or why there is none. The cause is quoted without the words of the transport,
+/// which mean nothing to an output's user.
+pub(crate) fn reply_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Result<Bytes, String> {
+    match (judge(outcome, retry), outcome) {
+        (Ok(reply), _) => Ok(reply.body),
+        (Err(_), CallOutcome::Answered { body, .. }) => Err(printable(body)),
+        (Err(_), CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text, .. }) => {
+            Err(format!("{text}, the endpoint's `transport.call` in module.yaml"))
+        }
+        (Err(_), CallOutcome::Failed { text, .. }) => Err(text.clone()),
+    }
 }
 
 fn outcome_of(outcome: &CallOutcome, retry: &RetryPolicy) -> DeliveryOutcome {
-    let reply = match (judge(outcome, retry), outcome) {
-        (Ok(reply), _) => reply,
-        // The cause is quoted without the words of the transport, which mean nothing to an output's user.
-        (Err(_), CallOutcome::Answered { body, .. }) => return DeliveryOutcome::Failed(printable(body)),
-        (Err(_), CallOutcome::Failed { failure: AttemptFailureKind::TimedOut, text, .. }) => {
-            return DeliveryOutcome::Failed(format!(
-                "{text}, the endpoint's `transport.call` in module.yaml"
-            ));
-        }
-        (Err(_), CallOutcome::Failed { text, .. }) => return DeliveryOutcome::Failed(text.clone()),
+    let reply = match reply_in(outcome, retry) {
+        Ok(reply) => reply,
+        Err(text) => return DeliveryOutcome::Failed(text),
     };
-    match BatchStop::read(&reply.body, 1) {
+    match BatchStop::read(&reply, 1) {
         Ok(None) => DeliveryOutcome::Returned,
         Ok(Some(BatchStop { error, cause: StopCause::Rejection, .. })) => DeliveryOutcome::Refused(error),
         Ok(Some(BatchStop { error, .. })) => DeliveryOutcome::Failed(error),

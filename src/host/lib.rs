@@ -23,6 +23,8 @@
 
 fogfun_core::tiny_limits_in_tests!();
 
+#[cfg(feature = "http")]
+mod asked_function;
 pub mod clock_file;
 pub mod cluster;
 pub mod compute;

@@ -29,6 +29,9 @@ impl ConnectorProtocol for HttpProtocol {
     ) -> Option<DeclaredSettings<dyn ConnectorConfig>> {
         match kind {
             INGRESS => ports::read_ingress(spec, errors).map(DeclaredSettings::erase),
+            EGRESS if spec.find("function").is_some() && spec.find("answers").is_some() => {
+                egress::asked_function::read(spec, errors).map(DeclaredSettings::erase)
+            }
             EGRESS if spec.find("function").is_some() => {
                 egress::function::read(spec, errors).map(DeclaredSettings::erase)
             }

@@ -3,6 +3,7 @@
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ConnectorStatus, IntakeLimit, WorkerStatus};
 
+use super::questions::OF_SLOW_ASKED_FUNCTION;
 use super::{AlarmKind, Problem};
 
 pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
@@ -36,7 +37,9 @@ pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
         ),
     };
 
-    let advice = if is_slow && egress.calls_function {
+    let advice = if egress.asks_function() {
+        OF_SLOW_ASKED_FUNCTION
+    } else if is_slow && egress.calls_function {
         "The output's function is too slow. Send less, make it faster, or raise its `batch`. You lose the \
          results if you drop them."
     } else if is_slow {

@@ -6,6 +6,7 @@ use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::admin::wording::{duration, without_error_number};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession};
 
+use super::questions::OF_SLOW_ASKED_FUNCTION;
 use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, earlier};
 
 /// Returns one problem per broker or other peer, however many sessions it has.
@@ -60,7 +61,7 @@ fn describe_disconnected(connector: &ConnectorStatus) -> Problem {
             add `oneSession: true` to the broker's document in module.yaml.";
         Problem::new(AlarmKind::TakenOver, text, advice)
     } else if connector.peer.is_some() {
-        let advice = if connector.is_on_demand && !connector.has_expiry {
+        let advice = if connector.is_on_demand && !connector.has_expiry && !connector.answers_questions {
             "Check that the server is running, and that its address and login are right. The node \
              retries automatically. To limit the wait, set `giveUpAfter` (`give_up_after` in Python and \
              Rust)."
@@ -212,11 +213,25 @@ fn advice_for(kind: AlarmKind, connector: &ConnectorStatus, age_ms: u64) -> Opti
              the results are wrong, drop the dead letters: the waiting results then become dead \
              letters."
         }
+        AlarmKind::ResultsLate if connector.calls_function => OF_SLOW_ASKED_FUNCTION,
         AlarmKind::ResultsLate => {
             "The server accepts requests, but seems to hang. Look for the cause in its log. Each \
              question waits until its timeout."
         }
         _ if age_ms < GRACE_MS => return None,
+        AlarmKind::HttpFailing if connector.asks_function() => {
+            "Fix the cause. The node repeats each question until its timeout, and its caller then gets a \
+             failure. If other callers wait behind a slow call, raise `requests_max`; the calls must then \
+             share no connection. Only a restart ends a call that hangs, so set timeouts in the function."
+        }
+        AlarmKind::HttpFailing if connector.answers_questions => {
+            "Look for the cause in the server's log. The node repeats each question until its timeout, and \
+             its caller then gets a failure. If this status is an ordinary answer, list it under `refused`."
+        }
+        AlarmKind::HttpHeld if connector.answers_questions => {
+            "Correct the egress's URL, its login or the server; a changed egress needs a restart. The node \
+             repeats each question until its timeout, and its caller then gets a failure."
+        }
         AlarmKind::HttpFailing if connector.calls_function && connector.has_expiry => {
             "Fix the cause. The node retries each result until it expires and becomes a dead letter. If \
              the function will never accept this result, `fogfun dlq add` with the name above makes it a \

@@ -21,7 +21,10 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
             (_, 1) => format!("A question to {asked} failed"),
             _ => format!("{count} questions to {asked} failed"),
         };
+        let is_function = status.connectors().any(|it| it.name == *asked && it.asks_function());
         let advice = match cause {
+            QuestionFailure::Unanswered if is_function => OF_FAILED_FUNCTION,
+            QuestionFailure::Overload if is_function => OF_OVERLOADED_FUNCTION,
             QuestionFailure::Unanswered if is_at_limit(failed) => OF_LIMIT,
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
             QuestionFailure::Unanswered if status.is_on_flink() => OF_FAILED_ON_FLINK,
@@ -71,6 +74,15 @@ const OF_FAILED: &str = "The callers continued without an answer, and `fogfun wh
     the service or the function. This notice clears after an hour, or when the service answers again.";
 const OF_FAILED_ON_FLINK: &str = "The callers continued without an answer. Fix the service or the function. \
     This notice clears after an hour, or when the service answers again.";
+const OF_FAILED_FUNCTION: &str = "The callers continued without an answer. Fix the function, and set timeouts \
+    in it. If callers wait behind a slow call, raise `requests_max`; the calls must then share no connection. \
+    This notice clears after an hour, or when the function answers again.";
+const OF_OVERLOADED_FUNCTION: &str = "The function was not called, and the callers were told so. Make it faster, \
+    or ask with a longer timeout. Or raise `requests_max`; the calls must then share no connection. This notice \
+    clears after an hour.";
+pub(super) const OF_SLOW_ASKED_FUNCTION: &str = "Each question waits until its timeout. Make the function faster, \
+    and set timeouts in it. Or raise `requests_max`, so that calls for different ids run together. The calls \
+    must then share no connection. If the output has a `rate`, raise that too.";
 const OF_LIMIT: &str = "The callers continued without an answer. The asked object had reached FogFun's limit \
     on its own open questions, so it did not pass these on. Let it keep an answer in a field instead of asking \
     each time, or spread the questions over more ids. This notice clears after an hour.";

@@ -14,7 +14,7 @@ use fogfun_core::admin::wording::{count, duration, grouped};
 use fogfun_core::admin::{ConnectorStatus, LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
-use super::questions::recent_failures;
+use super::questions::{OF_SLOW_ASKED_FUNCTION, recent_failures};
 use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
 /// Reports the symptoms that none of the `reported` problems explains.
@@ -139,7 +139,9 @@ fn egress_that_holds<'a>(queue: &QueueStatus, status: &'a Status) -> Option<&'a 
 }
 
 fn advice_for_slow_receiver(egress: Option<&ConnectorStatus>) -> &'static str {
-    if egress.is_some_and(|egress| egress.calls_function) {
+    if egress.is_some_and(ConnectorStatus::asks_function) {
+        OF_SLOW_ASKED_FUNCTION
+    } else if egress.is_some_and(|egress| egress.calls_function) {
         "Send less, make the output's function faster, or raise its `batch`. If the output has a `rate`, \
          raise it."
     } else {

@@ -50,6 +50,10 @@ pub(super) fn real_effects(module: &Specification) -> Vec<String> {
         warnings
             .push(format!("`{}` calls its function. Give --dry-run to only print the values.", egress.name));
     }
+    for (_, egress) in module.connectors_of_kind::<fogfun_http::egress::AskedFunctionConfig>() {
+        let name = &egress.name;
+        warnings.push(format!("`{name}` calls its function. Give --dry-run to only print the questions."));
+    }
     warnings
 }
 

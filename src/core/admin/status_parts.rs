@@ -387,6 +387,9 @@ pub struct ConnectorStatus {
     /// Whether the egress passes its results to a function of the application.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub calls_function: bool,
+    /// Whether functions may ask the egress.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub answers_questions: bool,
     /// Whether the egress has `giveUpAfter`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_expiry: bool,
@@ -455,6 +458,11 @@ impl ConnectorProblem {
 }
 
 impl ConnectorStatus {
+    /// Whether the egress passes questions to a function of the application.
+    pub fn asks_function(&self) -> bool {
+        self.calls_function && self.answers_questions
+    }
+
     pub fn is_connected(&self) -> bool {
         self.connection == ConnectionStatus::Connected
     }

@@ -33,7 +33,7 @@ use crate::function::{Context, Expiration, FunctionError};
 use crate::limits::STATES_PER_FUNCTION_TYPE_MAX;
 use crate::value::payload::Payload;
 use crate::value::protobuf::{Field, Reader, WireError};
-use crate::value::{Address, NameError};
+use crate::value::{Address, NameError, TypedValue};
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReplyOutcome {
@@ -84,6 +84,19 @@ pub fn results_by_message(body: &[u8], handled: u32) -> Option<impl Iterator<Ite
 pub fn read_result(result: &[u8], specs: &StateSpecs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     send_all(result, context)?;
     mutate_all(result, specs, context)
+}
+
+/// Returns the value of the reply's last record for an egress, in which an asked function has its verdict.
+/// Returns `None` if there is none, or the reply is malformed.
+pub fn egress_value(body: &[u8]) -> Option<TypedValue> {
+    let mut value = None;
+    let take = |message| {
+        let (_, argument) = read_egress(message)?;
+        value = Some(argument.to_typed_value());
+        Ok(())
+    };
+    each(body, INVOCATION_RESULT, OUTGOING_EGRESSES, take).ok()?;
+    value
 }
 
 fn send_all(parts: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
@@ -208,7 +221,7 @@ fn delay(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
     sent.map_err(|source| ReplyError::Message { target: target.to_text(), source })
 }
 
-fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
+fn read_egress(message: &[u8]) -> Result<(WireAddress<'_>, WireValue<'_>), ReplyError> {
     let mut name = WireAddress::default();
     let mut argument = WireValue::default();
     read("outgoing_egresses", message, |field| {
@@ -220,6 +233,11 @@ fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
         }
         Ok(())
     })?;
+    Ok((name, argument))
+}
+
+fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
+    let (name, argument) = read_egress(message)?;
     let egress = name.type_name().map_err(|source| ReplyError::EgressName { source })?;
     context
         .egress(&egress, argument.to_typed_value())

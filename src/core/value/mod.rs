@@ -24,6 +24,8 @@
 //! field wins.
 
 mod address;
+#[doc(hidden)]
+pub mod asked_function;
 mod builtin;
 #[doc(hidden)]
 pub mod call;

@@ -209,8 +209,14 @@ impl RawAnswer {
     /// Adds a web service's response. A body above the size limit is left out, and the answer becomes a
     /// failure.
     #[must_use]
-    pub fn with_response(mut self, status: u16, body: &[u8]) -> Self {
-        self.status = Some(status);
+    pub fn with_response(self, status: u16, body: &[u8]) -> Self {
+        Self { status: Some(status), ..self.with_body(body) }
+    }
+
+    /// Adds a body, which without a status is the JSON that an asked function has returned. A body above the
+    /// size limit is left out, and the answer becomes a failure.
+    #[must_use]
+    pub fn with_body(mut self, body: &[u8]) -> Self {
         let is_binary = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\r' | '\t');
         match std::str::from_utf8(body) {
             _ if body.len() > BODY_BYTES_MAX => _ = self.failure.get_or_insert_with(body_too_long),

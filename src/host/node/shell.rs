@@ -238,7 +238,10 @@ impl Shell {
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener);
         #[cfg(feature = "http")]
-        let drivers = drivers.chain([crate::function_egress::start(&node, &programs)]);
+        let drivers = drivers.chain([
+            crate::function_egress::start(&node, &programs),
+            crate::asked_function::start(&node, &programs),
+        ]);
         let drivers = drivers.collect();
 
         let start = StartProgress::new(application);

@@ -5,9 +5,9 @@
 //! that keeps failing therefore pins nothing of the other senders in memory.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use embassy_time::Instant;
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
     AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, Counter, DeadLetterKind,
 };
@@ -26,12 +26,14 @@ use fogfun_core::value::Address;
 use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::batches::AdaptiveBatcher;
-use super::config::{BodyFormat, EgressConfig};
+use super::config::BodyFormat;
 use super::expiry::OutboxExpiry;
+use super::lane_settings::{LanePeer, LaneSettings};
 use super::lanes::{EgressFacts, QuestionDeadline, RecordDisposition, RemovedRecords, SendTurn, SenderLanes};
 use super::outcome::{FailureCause, RequestFailure, RequestOutcome, RequestReport};
 use super::pace::RequestPacer;
 use super::point_times::TimestampAllocator;
+use super::question_call::{ONLY_QUESTIONS, QuestionCall};
 use super::questions::{OpenQuestions, RecordOutcome};
 use super::record::{NumberedRecord, QueuedRecord, SenderKey};
 use super::recovery::RecoveredOutbox;
@@ -43,7 +45,7 @@ use super::stamp::RecordSendMetadata;
 use super::tally::UnfinishedTotals;
 
 pub(super) struct Egress {
-    config: Arc<EgressConfig>,
+    settings: LaneSettings,
     facts: EgressFacts,
     /// Numbers, stores and deletes the records.
     outbox: DurableQueue<Box<QueuedRecord>>,
@@ -75,17 +77,19 @@ pub(super) struct Egress {
 }
 
 impl Egress {
-    pub(super) fn new(now: Instant, config: Arc<EgressConfig>, start: ConnectorStart<'_>) -> Self {
-        let lanes = SenderLanes::new(RequestPacer::new(ticks(config.spacing), config.answers), config.places);
-        let expiry = OutboxExpiry::new(now, config.give_up_after.map(ticks));
+    pub(super) fn new(now: Instant, settings: LaneSettings, start: ConnectorStart<'_>) -> Self {
+        let pacer = RequestPacer::new(ticks(settings.spacing), settings.answers);
+        let lanes = SenderLanes::new(pacer, settings.places);
+        let expiry = OutboxExpiry::new(now, settings.give_up_after.map(ticks));
 
-        let RecoveredOutbox { records, next, of_other_kind } = RecoveredOutbox::new(&start.stored, |_| true);
-        let times = start.stored.iter().find(|(key, _)| Key::decode(key) == Some(times_key(&config)));
+        let can_send = if settings.calls_function() { QueuedRecord::is_json_question } else { |_: &_| true };
+        let RecoveredOutbox { records, next, of_other_kind } = RecoveredOutbox::new(&start.stored, can_send);
+        let times = start.stored.iter().find(|(key, _)| Key::decode(key) == Some(times_key(&settings)));
         let times = TimestampAllocator::new(now, times.map(|(_, value)| value.as_slice()));
 
         let mut egress = Self {
-            facts: EgressFacts { varies_by_record: config.varies_by_record(), recovered: next },
-            config,
+            facts: EgressFacts { varies_by_record: settings.varies_by_record(), recovered: next },
+            settings,
             outbox: DurableQueue::new(Direction::Out, next),
             tally: UnfinishedTotals::default(),
             undelivered: 0,
@@ -263,7 +267,16 @@ impl Egress {
                 self.skip(turn, worker);
             } else {
                 let request = self.start_request(turn, deadline);
-                worker.send_now(DriverMessage::new(request));
+                worker.send_now(self.order_for(request));
+            }
+        }
+    }
+
+    fn order_for(&self, request: OutgoingRequest) -> DriverMessage {
+        match self.settings.peer {
+            LanePeer::Server { .. } => DriverMessage::new(request),
+            LanePeer::Function => {
+                DriverMessage::new(QuestionCall::from_request(request, self.settings.places.count()))
             }
         }
     }
@@ -327,16 +340,40 @@ impl Egress {
     }
 
     /// Reports a server at which questions pile up without any answer.
-    fn hang(&self) -> Option<ConnectorProblem> {
+    fn hang(&self, origin: &str) -> Option<ConnectorProblem> {
         let open = self.questions.count();
-        if open <= self.config.places.count() as u64 || self.now >= self.silence.hangs_until() {
+        if open <= self.settings.places.count() as u64 || self.now >= self.silence.hangs_until() {
             return None;
         }
         Some(ConnectorProblem {
             kind: AlarmKind::ResultsLate.into(),
-            text: format!("{} answers no question, and {open} have piled up", self.config.url.origin()),
+            text: format!("{origin} answers no question, and {open} have piled up"),
             since_ms: self.silence.since().as_millis(),
         })
+    }
+
+    /// Reports a slow call of an asked function, behind which other senders wait.
+    fn slow_call(&self) -> Option<ConnectorProblem> {
+        let began = self.lanes.oldest_start().filter(|began| *began + SLOW_CALL <= self.now)?;
+        let running = self.lanes.in_flight().len();
+        let waiting = self.lanes.all_records().len() - running;
+        if running < self.settings.places.count() || waiting == 0 {
+            return None;
+        }
+        let Some(SenderKey::Caller(Some(asker))) = self.lanes.in_flight().next() else {
+            unreachable!("a question has an asker")
+        };
+        let others = count(waiting as u64, "other caller");
+        Some(ConnectorProblem {
+            kind: AlarmKind::ResultsLate.into(),
+            text: format!("the slow call for {asker} holds up {others}"),
+            since_ms: began.as_millis(),
+        })
+    }
+
+    /// When the oldest running call of an asked function begins to count as slow.
+    fn slow_at(&self) -> Option<Instant> {
+        if self.settings.calls_function() { Some(self.lanes.oldest_start()? + SLOW_CALL) } else { None }
     }
 
     /// Returns up to two problems: the longest-lasting failure that needs the operator, and the
@@ -350,23 +387,26 @@ impl Egress {
                     .filter(|(_, it)| it.last.cause.needs_operator() == needs_operator)
             };
             let (sender, oldest) = failure_streaks().min_by_key(|(_, streak)| streak.since)?;
+            let what = if self.lanes.records_of(sender)[0].1.is_question() { "questions" } else { "results" };
             let whose = match (sender, failure_streaks().count() - 1) {
-                (SenderKey::Caller(Some(caller)), 0) => format!("the results of {caller}"),
+                (SenderKey::Caller(Some(caller)), 0) => format!("the {what} of {caller}"),
                 (SenderKey::Caller(Some(caller)), 1) => {
-                    format!("the results of {caller} and of another sender")
+                    format!("the {what} of {caller} and of another sender")
                 }
                 (SenderKey::Caller(Some(caller)), others) => {
-                    format!("the results of {caller} and of {others} other senders")
+                    format!("the {what} of {caller} and of {others} other senders")
                 }
                 _ => "results".to_owned(),
             };
             let whose = match sender {
-                SenderKey::Caller(_) if self.is_full => format!("{whose} fill the memory, and all results"),
+                SenderKey::Caller(_) if self.is_full => format!("{whose} fill the memory, and all {what}"),
                 _ => whose,
             };
-            let origin = self.config.url.origin();
-            let text =
-                format!("{whose} for {origin} wait, because {}{}", oldest.last.text, oldest.last.remedy());
+            let whose = match &self.settings.peer {
+                LanePeer::Server { origin, .. } => format!("{whose} for {origin}"),
+                LanePeer::Function => whose,
+            };
+            let text = format!("{whose} wait, because {}{}", oldest.last.text, oldest.last.remedy());
             Some(ConnectorProblem { kind: kind.into(), text, since_ms: oldest.since.as_millis() })
         })
     }
@@ -399,12 +439,12 @@ impl Connector for Egress {
         let lanes = if self.may_start() { self.lanes.poll_timeout() } else { None };
         let expiry = if self.is_paused { None } else { self.expiry.poll_timeout() };
         let ends = [self.expiry.held_until(), self.silence.hangs_until()];
-        stop.chain(ends).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
+        stop.chain(ends).chain(self.slow_at()).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         self.now = now;
-        self.is_paused = self.config.answers && !worker.functions().takes_answers();
+        self.is_paused = self.settings.answers && !worker.functions().takes_answers();
         if self.is_paused {
             return;
         }
@@ -423,11 +463,11 @@ impl Connector for Egress {
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
-        let salt = (self.config.format != BodyFormat::Influx).then_some(self.salt);
+        let salt = (self.settings.format != BodyFormat::Influx).then_some(self.salt);
         let sent = if envelope.value.typename == QUESTION_TYPENAME {
             Some(self.expiry.asked_at(now, envelope))
         } else {
-            self.config.give_up_after.map(|_| self.expiry.sent_at(now))
+            self.settings.give_up_after.map(|_| self.expiry.sent_at(now))
         };
         RecordSendMetadata { salt, sent }.write(envelope);
     }
@@ -443,7 +483,11 @@ impl Connector for Egress {
         // already has.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
         let stamp = RecordSendMetadata::read(envelope);
-        let mut record = QueuedRecord::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
+        let mut record =
+            QueuedRecord::new(self.settings.format, envelope, stamp.salted(message_id), time_of)?;
+        if self.settings.calls_function() && !record.is_json_question() {
+            return Err(SendError::Unfit(ONLY_QUESTIONS.to_owned()));
+        }
         record.sent = stamp.sent;
         // A question has no send time if a commit stored it while it was in transit between two workers. Give
         // it one now.
@@ -464,11 +508,11 @@ impl Connector for Egress {
     }
 
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
-        self.outbox.cut(epoch, (self.config.name.as_str(), HTTP_OUTBOX), frame, |record| {
+        self.outbox.cut(epoch, (self.settings.name.as_str(), HTTP_OUTBOX), frame, |record| {
             Some(|out: &mut Vec<u8>| record.encode(out))
         });
         if let Some(encode) = self.times.cut() {
-            frame.put(&times_key(&self.config), encode);
+            frame.put(&times_key(&self.settings), encode);
         }
     }
 
@@ -484,7 +528,7 @@ impl Connector for Egress {
             bytes: MemoryUse { all: bytes, held: 0, outbox: bytes },
             is_dirty: self.outbox.is_dirty() || self.outbox.has_deletes(),
             is_away,
-            is_closed: self.config.format == BodyFormat::Influx && !self.times.has_clock(),
+            is_closed: self.settings.format == BodyFormat::Influx && !self.times.has_clock(),
             delays_stop: has_work && self.stop.is_some_and(|stop| self.now < stop.deadline),
         }
     }
@@ -541,7 +585,9 @@ impl Connector for Egress {
             SenderKey::Caller(_) => 1,
         });
         let mut status = ConnectorStatus { outbox_in_flight: in_flight.sum(), is_on_demand: true, ..general };
-        status.has_expiry = self.config.give_up_after.is_some();
+        status.calls_function = self.settings.calls_function();
+        status.answers_questions = self.settings.answers;
+        status.has_expiry = self.settings.give_up_after.is_some();
         status.published = status.published.saturating_sub(self.undelivered);
         if self.lanes.unreachable().is_none() && self.lanes.failure_streaks().next().is_none() {
             status.unmoved_since_ms = Some(self.waits_until().as_millis());
@@ -552,7 +598,10 @@ impl Connector for Egress {
             status.away_since_ms = None;
             status.problems.extend(self.problems());
             if status.problems.is_empty() {
-                status.problems.extend(self.hang());
+                status.problems.extend(match &self.settings.peer {
+                    LanePeer::Server { origin, .. } => self.hang(origin),
+                    LanePeer::Function => self.slow_call(),
+                });
             }
         }
         status.problems.extend(self.stranded.clone());
@@ -579,6 +628,10 @@ fn with_failure(what: &str, record: &QueuedRecord, failure: Option<&String>) -> 
 }
 
 /// The storage key under which this egress saves its [`TimestampAllocator`].
-fn times_key(config: &EgressConfig) -> Key<'_> {
-    Key::Accepted { id: config.name.as_str(), incarnation: 0, number: 0 }
+fn times_key(settings: &LaneSettings) -> Key<'_> {
+    Key::Accepted { id: settings.name.as_str(), incarnation: 0, number: 0 }
 }
+
+/// How long a call of an asked function may hold up other callers before `status` reports it. A failing
+/// request is reported after the same time.
+const SLOW_CALL: Duration = Duration::from_secs(5);

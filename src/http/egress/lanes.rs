@@ -535,7 +535,7 @@ impl SenderLanes {
         &self.lanes[sender].records
     }
 
-    pub(super) fn all_records(&self) -> impl Iterator<Item = &VecDeque<NumberedRecord>> {
+    pub(super) fn all_records(&self) -> impl ExactSizeIterator<Item = &VecDeque<NumberedRecord>> {
         self.lanes.values().map(|lane| &lane.records)
     }
 

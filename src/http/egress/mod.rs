@@ -20,6 +20,7 @@
 //! | `request`, `template`, `form` | the URL, the headers and the body of a request, and its redirects |
 //! | `outcome`, `meaning`, `mask` | what an answer means, and which of its words may be shown |
 //! | `function` | what a function of the application gets, if the egress has one in place of a URL |
+//! | `asked_function`, `question_call`, `lane_settings` | how the same connector asks a function |
 //!
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
@@ -31,12 +32,14 @@
 //! docs/internals/protocols/http-egress.md has the crash schedules.
 
 mod answer_times;
+mod asked_function;
 mod batches;
 mod config;
 mod connector;
 mod form;
 mod function;
 mod influx;
+mod lane_settings;
 mod lanes;
 mod mask;
 mod meaning;
@@ -44,6 +47,7 @@ mod outcome;
 mod pace;
 mod places;
 mod point_times;
+mod question_call;
 mod questions;
 mod record;
 mod recovery;
@@ -71,12 +75,15 @@ use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use serde_json::json;
 
+pub use self::asked_function::AskedFunctionConfig;
 pub use self::config::{BodyFormat, EgressConfig, InvalidSecret};
 pub use self::function::{DeliveryCall, DeliveryOutcome, FunctionEgressConfig};
+use self::lane_settings::LaneSettings;
 pub use self::mask::{SecretMask, secrets_in};
 pub use self::meaning::{JsonFieldCondition, ResponseRules, StatusCodeSet};
 pub use self::outcome::{FailureCause, RequestOutcome, RequestReport};
 pub use self::places::{InFlightLimit, REQUESTS_MAX};
+pub use self::question_call::{QuestionCall, QuestionCallEnd};
 use self::record::QueuedRecord;
 pub use self::reply::{REPLY_BYTES_MAX, Reply};
 pub use self::request::{AbortRequest, FilledRequest, OWN_HEADERS, OutgoingRequest, RequestBuildError};
@@ -109,7 +116,7 @@ impl ConnectorConfig for EgressConfig {
     }
 
     fn open(self: Arc<Self>, now: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
-        Box::new(connector::Egress::new(now, self, start))
+        Box::new(connector::Egress::new(now, LaneSettings::from_config(&self), start))
     }
 
     fn follows_clock(&self) -> bool {

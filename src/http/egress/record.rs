@@ -244,6 +244,11 @@ impl QueuedRecord {
         self.format == BodyFormat::Single(PayloadFormat::Json) && self.version() == VERSION
     }
 
+    /// Whether the record is a question whose body is its value as JSON, which an asked function can get.
+    pub(super) fn is_json_question(&self) -> bool {
+        self.format == BodyFormat::Single(PayloadFormat::Json) && self.version() == QUESTION_VERSION
+    }
+
     /// Appends the JSON object as which a function gets this record. It must be
     /// [plain JSON](Self::is_plain_json).
     pub(super) fn write_delivery(&self, out: &mut Vec<u8>) {

@@ -19,10 +19,12 @@ pub const REPLY_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(REPLY_BYTES_MAX > BODY_BYTES_MAX);
 const ENCODINGS: [&str; 3] = ["gzip", "x-gzip", "deflate"];
 
-/// The server's HTTP response to a question. Secrets in its body are not masked.
+/// The server's HTTP response to a question, or what an asked function has returned. Secrets in its body are
+/// not masked.
 #[derive(Debug, Clone)]
 pub struct Reply {
-    status: StatusCode,
+    /// `None` for a function.
+    status: Option<StatusCode>,
     charset: Option<&'static Encoding>,
     /// The decompressed body, or why there is none.
     body: Result<Bytes, String>,
@@ -34,21 +36,23 @@ impl Reply {
             AttemptFailureKind::TooLarge => body_too_long(),
             _ => format!("the body of the answer cannot be read: {}", failure.text),
         });
-        Self { status: response.status(), charset: charset(response), body }
+        Self { status: Some(response.status()), charset: charset(response), body }
+    }
+
+    /// `json` is what the function has returned, or why that is no valid answer.
+    pub(super) fn from_function(json: Result<Bytes, String>) -> Self {
+        Self { status: None, charset: None, body: json }
     }
 
     /// Adds the status and the body to an answer. A body that cannot be read is a failure.
     pub(super) fn add_to(&self, mut answer: RawAnswer, format: AnswerFormat) -> RawAnswer {
-        let status = self.status.as_u16();
+        answer.status = self.status.map(|status| status.as_u16());
+        let is_redirect = self.status.is_some_and(|status| status.is_redirection());
         match &self.body {
-            _ if self.status.is_redirection() && answer.failure.is_none() => {
-                answer.with_response(status, b"")
-            }
-            Ok(body) => answer.with_response(status, &self.decode(body, format)),
-            Err(reason) => {
-                answer.failure.get_or_insert_with(|| reason.clone());
-                RawAnswer { status: Some(status), ..answer }
-            }
+            _ if is_redirect && answer.failure.is_none() => answer.with_body(b""),
+            Ok(body) => answer.with_body(&self.decode(body, format)),
+            Err(_) if answer.failure.is_some() => answer,
+            Err(reason) => answer.unknown(reason),
         }
     }
 

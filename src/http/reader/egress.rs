@@ -20,6 +20,7 @@ use crate::egress::{
     BodyFormat, EgressConfig, InFlightLimit, Template, TemplateError, UrlTemplate, secrets_in,
 };
 
+pub(super) mod asked_function;
 pub(super) mod function;
 mod service;
 

@@ -36,18 +36,26 @@ impl Specification {
     /// Names the outputs whose function runs in a program, which the node stops after the move.
     #[cfg(feature = "http")]
     fn outputs_to_programs(&self) -> impl Iterator<Item = String> {
-        let mut outputs = self.connectors_of_kind::<fogfun_http::egress::FunctionEgressConfig>();
-        outputs.retain(|(_, output)| {
+        use fogfun_http::egress::{AskedFunctionConfig, FunctionEgressConfig};
+
+        let mut outputs = Vec::new();
+        for (_, output) in self.connectors_of_kind::<FunctionEgressConfig>() {
+            outputs.push((output.name.clone(), output.function.clone(), "send its results to Kafka"));
+        }
+        for (_, asked) in self.connectors_of_kind::<AskedFunctionConfig>() {
+            outputs.push((asked.name.clone(), asked.function.clone(), "ask a web service"));
+        }
+
+        outputs.retain(|(_, function, _)| {
             self.endpoints.iter().any(|endpoint| match &endpoint.functions {
-                ServedTypes::Function(name) => *name == output.function,
-                ServedTypes::Namespace(name) => name == output.function.namespace(),
+                ServedTypes::Function(name) => name == function,
+                ServedTypes::Namespace(name) => name == function.namespace(),
             })
         });
-        outputs.into_iter().map(|(_, output)| {
+        outputs.into_iter().map(|(name, _, remedy)| {
             format!(
-                "the output `{}` calls a Python function, but the node runs no Python after the move: send \
-                 its results to Kafka instead",
-                output.name
+                "the output `{name}` calls a Python function, but the node runs no Python after the move: \
+                 {remedy} instead"
             )
         })
     }

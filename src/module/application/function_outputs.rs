@@ -1,9 +1,11 @@
 //! Checks the outputs to functions against what the application binds.
 
 use fogfun_core::remote::config::ServedTypes;
+use fogfun_core::value::TypeName;
 use fogfun_core::wiring::{FunctionBinding, Wiring};
+use fogfun_document::error::Span;
 use fogfun_document::settings::DeclaredSettings;
-use fogfun_http::egress::FunctionEgressConfig;
+use fogfun_http::egress::{AskedFunctionConfig, FunctionEgressConfig};
 
 use super::Application;
 use crate::error::ErrorCollector;
@@ -12,14 +14,20 @@ impl Application {
     /// Checks that each `function` is an operation in Rust, or belongs to the Python application's program.
     pub(super) fn check_function_outputs(&self, errors: &mut ErrorCollector) {
         for output in self.others.iter().filter_map(|other| other.downcast::<FunctionEgressConfig>()) {
-            let is_in_python = self.app_place.is_some() && self.is_in_program(&output.function);
-            if !is_in_python && !self.operations.contains_key(&output.function) {
-                let message =
-                    format!("no `Output` of the application has the function `{}`", output.function);
-                let help = "remove this document, and see docs/guide/database.md".to_owned();
-                errors.add(output.place(&["function"]), message, help);
-            }
+            self.check_function(&output.function, output.place(&["function"]), errors);
             self.check_timeout(&output, errors);
+        }
+        for asked in self.others.iter().filter_map(|other| other.downcast::<AskedFunctionConfig>()) {
+            self.check_function(&asked.function, asked.place(&["function"]), errors);
+        }
+    }
+
+    fn check_function(&self, function: &TypeName, place: Span, errors: &mut ErrorCollector) {
+        let is_in_python = self.app_place.is_some() && self.is_in_program(function);
+        if !is_in_python && !self.operations.contains_key(function) {
+            let message = format!("no `Output` of the application has the function `{function}`");
+            let help = "remove this document, and see docs/guide/database.md".to_owned();
+            errors.add(place, message, help);
         }
     }
 
