@@ -96,12 +96,12 @@ def _add_function_output(app: App, output: FunctionEgress) -> None:
             return
         if other.receiver.function == output.receiver.function:
             raise output.place.error(
-                f"the output at {other.place} has this function too, but another type, `refused` or `name`:"
-                " make them equal, or write a function for each"
+                f"the output at {other.place} has this function too, but another type, `answer`, `refused`"
+                " or `name`: make them equal, or write a function for each"
             )
     if output.function_type in bound_functions(app):
         raise output.place.error(f'another function has the name {output.id} too: add `name="…"` here')
 
     app._function_outputs[output.function_type] = output
-    handle: Any = output.deliverer().handle
+    handle: Any = output.handler()
     bound_functions(app)[output.function_type] = BoundClass(handle, make_address_storage_spec([]), False)

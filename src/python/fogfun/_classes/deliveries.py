@@ -28,16 +28,17 @@ DELIVERIES = "fogfun.types/deliveries"
 """The type of the node's message. No other sender uses it."""
 
 _OPTIONS = "`batch`, `refused`, `give_up_after`, `rate`, `timeout` and `name`"
+_OPTIONS_WITH_ANSWER = "`refused`, `rate`, `requests_max` and `name`"
 
 
 @dataclass(frozen=True)
 class Delivery(Generic[T_co]):
-    """A committed result, as the function of an `Output` gets it."""
+    """A committed result or question, as the function of an `Output` gets it."""
 
     __module__ = "fogfun"
 
     key: str
-    """A text that identifies this result. A repeat of the result has the same key."""
+    """A text that identifies this result or question. A repeat of it has the same key."""
     id: str
     """The id of the object that has sent the value."""
     value: T_co
@@ -51,17 +52,29 @@ class Receiver:
     name: str
     """The name under which the results wait."""
     type: Any
+    answer: Any
+    """The type that an asked function returns, or `None` if the function gets results."""
     refused: tuple[Any, ...]
 
 
 def declare_receiver(
-    function: Callable[..., Any], type: Any, name: str | None, refused: Any, others: Mapping[str, Any]
+    function: Callable[..., Any],
+    type: Any,
+    answer: Any,
+    name: str | None,
+    refused: Any,
+    others: Mapping[str, Any],
 ) -> Receiver:
-    """`others` has the keyword arguments of the `Output` that do not apply to a function."""
+    """`others` has the keyword arguments of the `Output` that do not apply to this function."""
     place = Place()
     for option, value in others.items():
-        if value is not None:
+        if value is not None and answer is None:
             raise place.error(f"an output to a function has no `{option}`. Its options are {_OPTIONS}")
+        if value is not None:
+            raise place.error(
+                f"a function with an `answer` has no `{option}`. Its options are {_OPTIONS_WITH_ANSWER}, and"
+                " each `ask` has its own `timeout`"
+            )
 
     if not name:
         name = str(getattr(function, "__name__", ""))
@@ -72,14 +85,13 @@ def declare_receiver(
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise place.error(f"`{name}` has `yield`, so a call would not run its code")
     if not _takes_one_argument(function):
-        raise place.error(
-            f"`{name}` must take one argument, the list of deliveries. Define it outside the class"
-        )
+        argument = "the list of deliveries" if answer is None else "a delivery"
+        raise place.error(f"`{name}` must take one argument, {argument}. Define it outside the class")
 
     refused = refused or ()
     if not isinstance(refused, (list, tuple)) or not all(map(is_exception_class, refused)):
         raise place.error("`refused` must be a list of exception classes, such as `[ValueError]`")
-    return Receiver(function, name, type, tuple(refused))
+    return Receiver(function, name, type, answer, tuple(refused))
 
 
 def is_exception_class(value: object) -> bool:
@@ -98,7 +110,10 @@ def _takes_one_argument(function: Callable[..., Any]) -> bool:
 
 
 def read_delivery(codec: Codec, plain: dict[str, Any]) -> Delivery[Any]:
-    """Converts a result of the node's message, which has the keys `key`, `id` and `value`."""
+    """Converts a result of the node's message, which has the keys `key`, `id` and `value`.
+
+    A question also has an `asker`. It never becomes a dead letter.
+    """
     unused = UnusedAttributes()
     outer = UNUSED.set(unused)
     try:
@@ -111,9 +126,10 @@ def read_delivery(codec: Codec, plain: dict[str, Any]) -> Delivery[Any]:
 
     if unused.new_keys:
         key = unused.new_keys[0]
+        retry = "" if "asker" in plain else ", and run `fogfun dlq retry`"
         raise Reject(
             f"the value has the attribute `{key}`, which its dataclass does not declare. If you have"
-            f' renamed it, write `Annotated[…, Key("{key}")]`, and run `fogfun dlq retry`'
+            f' renamed it, write `Annotated[…, Key("{key}")]`{retry}'
         )
     return Delivery(plain["key"], plain["id"], value)
 
@@ -125,11 +141,7 @@ class Deliverer:
         self._receiver = receiver
         self._codec = codec
         self._running = threading.Lock()
-        # `None` ends the thread.
-        self._batches: SimpleQueue[list[Delivery[Any]] | None] = SimpleQueue()
-        self._errors: SimpleQueue[BaseException | None] = SimpleQueue()
-        # A daemon, so that a hung function does not keep the program from ending.
-        self._thread = threading.Thread(target=self._work, name=receiver.name, daemon=True)
+        self._thread = CallThread(receiver)
 
     def handle(self, context: CallContext) -> None:
         if context.argument[TYPENAME] != DELIVERIES:
@@ -138,33 +150,55 @@ class Deliverer:
 
         # The node gives up a call after its endpoint's timeout, but cannot stop it.
         if not self._running.acquire(blocking=False):
-            frame = sys._current_frames().get(self._thread.ident or 0)
             raise TimeoutError(
                 "its last call has exceeded the endpoint's `transport.call` in module.yaml, and has not"
-                f" returned{place_of_frame(frame)}"
+                f" returned{self._thread.place()}"
             )
         try:
-            if self._thread.ident is None:
-                self._thread.start()
-                stop.end_at_stop(self._thread, lambda: self._batches.put(None))
-            self._batches.put(batch)
-            error = self._errors.get()
+            self._thread.call(batch)
+        except self._receiver.refused as error:
+            raise refusal_from(error) from None
         finally:
             self._running.release()
 
+
+class CallThread:
+    """A lasting thread for the function of an output. Its owner makes one call at a time."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+        # `None` ends the thread.
+        self._arguments: SimpleQueue[Delivery[Any] | list[Delivery[Any]] | None] = SimpleQueue()
+        self._outcomes: SimpleQueue[tuple[Any, BaseException | None]] = SimpleQueue()
+        # A daemon, so that a hung function does not keep the program from ending.
+        self._thread = threading.Thread(target=self._work, name=receiver.name, daemon=True)
+
+    def call(self, argument: Delivery[Any] | list[Delivery[Any]]) -> Any:
+        """Waits for the function, and returns or raises what it does."""
+        if self._thread.ident is None:
+            self._thread.start()
+            stop.end_at_stop(self._thread, lambda: self._arguments.put(None))
+        self._arguments.put(argument)
+
+        returned, error = self._outcomes.get()
         if error is not None:
-            raise refusal_from(error) if isinstance(error, self._receiver.refused) else error
+            raise error
+        return returned
+
+    def place(self) -> str:
+        """Names the line of the user's code that the thread is running."""
+        return place_of_frame(sys._current_frames().get(self._thread.ident or 0))
 
     def _work(self) -> None:
-        for batch in iter(self._batches.get, None):
-            error = self._call(batch)
+        for argument in iter(self._arguments.get, None):
+            returned, error = self._run(argument)
             if forks.is_child:
                 forks.end_child(error)
-            self._errors.put(error)
+            self._outcomes.put((returned, error))
 
-    def _call(self, batch: list[Delivery[Any]]) -> BaseException | None:
+    def _run(self, argument: object) -> tuple[Any, BaseException | None]:
         try:
-            returned = self._receiver.function(batch)
+            returned = self._receiver.function(argument)
             while inspect.isawaitable(returned):
                 from .._serving.loop import wait_on_loop
 
@@ -172,5 +206,5 @@ class Deliverer:
             if inspect.isgenerator(returned) or inspect.isasyncgen(returned):
                 raise TypeError(f"`{self._receiver.name}` has returned a generator, whose code has not run")
         except BaseException as error:
-            return error
-        return None
+            return None, error
+        return returned, None

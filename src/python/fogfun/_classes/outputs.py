@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequence, Union, cast
 
-from .._calls.context import RECORD
+from .._calls.context import RECORD, CallContext
 from .._calls.effects import egress_head
 from .._calls.sending import send_egress
 from .._codecs.codec import ANY, Codec, Shape
@@ -20,6 +20,7 @@ from .._codecs.stored import StoredCodecs
 from .._values.json import read_json
 from .._values.plain import message_json, message_tree_json, state_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
+from .asked_functions import Answerer, check_parameter
 from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
 from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exception_class, read_delivery
 from .entities import command_topic_of, control_of, with_bool_payloads
@@ -71,11 +72,18 @@ class Output(Generic[T, A]):
 
     After an exception it gets them again. A `Reject` or an exception in `refused` makes a dead letter of the
     value that causes it.
+
+    A function with an `answer` is for `self.ask`. It gets one delivery, and may block:
+
+        lookup = Output(find_customer, str, answer=Customer)
+
+    After an exception it is asked again, until the question's timeout. Its calls do not overlap, unless
+    `requests_max` allows that.
     """
 
     def __init__(
         self,
-        to: str | Callable[[list[Delivery[T]]], object],
+        to: str | Callable[[list[Delivery[T]]], object] | Callable[[Delivery[T]], object],
         type: builtins.type[T] | None = None,
         *,
         answer: builtins.type[A] | None = None,
@@ -101,11 +109,16 @@ class Output(Generic[T, A]):
         keys.update(answers=None if answer is None else True, requestsMax=requests_max)
         keys.update(timeout=timeout if isinstance(timeout, str) else duration_text(timeout))
         if callable(to):
-            options: dict[str, Any] = {"answer": answer, "retain": retain, "qos": qos}
+            options: dict[str, Any] = {"retain": retain, "qos": qos}
             options.update(format=format, method=method, headers=headers, delivered=delivered)
-            options.update(home_assistant=home_assistant, requests_max=requests_max, broker=broker)
-            receiver = declare_receiver(to, type, name, refused, options)
-            self._egress: Egress = FunctionEgress(receiver, {**keys, "refused": None, "batch": batch})
+            options.update(home_assistant=home_assistant, broker=broker)
+            if answer is None:
+                options.update(requests_max=requests_max)
+            else:
+                options.update(batch=batch, timeout=timeout, give_up_after=give_up_after)
+            receiver = declare_receiver(to, type, answer, name, refused, options)
+            kind = FunctionEgress if answer is None else AskedFunction
+            self._egress: Egress = kind(receiver, {**keys, "refused": None, "batch": batch})
         elif batch is not None:
             raise Place().error("only an output to a function has a `batch`")
         elif isinstance(refused, (list, tuple)) and any(map(is_exception_class, refused)):
@@ -200,7 +213,9 @@ class Egress:
         if type is None and answer is None and not (self._is_http and keys["method"]):
             raise self.place.error(f"an output needs the type of its values, as in `Output({to!r}, str)`")
         if answer is not None and to and not self._is_http:
-            raise self.place.error("only a web service has an `answer`. Receive a device's answer with `@on`")
+            raise self.place.error(
+                "only a web service or a function has an `answer`. Receive a device's answer with `@on`"
+            )
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
         # A URL may hold a secret, and its results must outlast a correction of it. The name does not depend
@@ -217,6 +232,9 @@ class Egress:
         self.answer_format = "text" if format == "number" else format
 
     def publisher(self) -> Callable[..., None]:
+        if self._answer is not None:
+            return self._refusing_publisher()
+
         is_dictionary = self._codec.shape == ("dict", ("str",), ANY)
         is_untyped = is_dictionary or self._codec.shape == ANY
         # Any other value, such as a dataclass, may turn out to be a point only in its plain form.
@@ -248,19 +266,21 @@ class Egress:
                 raise TypeError(f"`{self._attribute}` takes no value, since it has no type")
             publish(instance, None, **levels)
 
+        method: Callable[..., None] = publish
+        if self._type is None and self._is_http:
+            method = publish_nothing
+        vars(method)[EGRESS] = self
+        return method
+
+    def _refusing_publisher(self) -> Callable[..., None]:
         def refuse(*_: Any, **__: Any) -> None:
             raise TypeError(
                 f"`{self._attribute}` has an `answer`, which comes after this method has ended: write"
                 f" `self.ask(self.{self._attribute}, value, timeout=60).then(self.answered)`"
             )
 
-        method: Callable[..., None] = publish
-        if self._answer is not None:
-            method = refuse
-        elif self._type is None and self._is_http:
-            method = publish_nothing
-        vars(method)[EGRESS] = self
-        return method
+        vars(refuse)[EGRESS] = self
+        return refuse
 
     def question(self, /, *values: Any, **given: Any) -> dict[str, Any]:
         """Returns the request that `ask` sends."""
@@ -369,8 +389,9 @@ class FunctionEgress(Egress):
         super()._bind(namespace, attribute, StoredCodecs(self.place.globals).of(self._type))
         self.function_type = f"{namespace}/output.{self.receiver.name.replace('/', '.')}"
 
-    def deliverer(self) -> Deliverer:
-        return Deliverer(self.receiver, self._codec)
+    def handler(self) -> Callable[[CallContext], None]:
+        """Returns what handles the node's messages for the function."""
+        return Deliverer(self.receiver, self._codec).handle
 
     def delivery(self, key: str, id: str, plain: Any) -> Delivery[Any]:
         """Returns what the function gets for a value in its plain form."""
@@ -392,10 +413,37 @@ class FunctionEgress(Egress):
         return publish
 
     def question(self, /, *_values: Any, **_given: Any) -> dict[str, Any]:
-        raise TypeError(f"`{self._attribute}` cannot be asked, because an output's function gives no answer")
+        raise TypeError(f"`{self._attribute}` cannot be asked: give its `Output` an `answer=TYPE`")
 
     def document(self, bool_topics: set[str]) -> tuple[str, dict[str, Any]]:
         return "fogfun.http.v1/egress", {"id": self.id, "function": self.function_type, **self._keys}
+
+
+class AskedFunction(FunctionEgress):
+    """What an `Output` to a function with an `answer` declares. Its answers keep their types too."""
+
+    answer_codec: Codec
+
+    def __init__(self, receiver: Receiver, keys: dict[str, Any]) -> None:
+        check_parameter(receiver)
+        super().__init__(receiver, keys)
+
+    def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
+        super()._bind(namespace, attribute, codec)
+        self.answer_codec = StoredCodecs(self.place.globals).of(self.receiver.answer)
+        self.answer_format = "raw"
+        self._packer = Packer(attribute, self._codec, object, state_tree_json)
+
+    def handler(self) -> Callable[[CallContext], None]:
+        return Answerer(self.receiver, self._codec, self.answer_codec).handle
+
+    def publisher(self) -> Callable[..., None]:
+        return self._refusing_publisher()
+
+    def question(self, /, *values: Any, **given: Any) -> dict[str, Any]:
+        if len(values) != 1 or given:
+            raise TypeError(f"a question to `{self._attribute}` has one value, and no keyword but `timeout`")
+        return {"value": unpack(self._packer.pack(values[0]))}
 
 
 def _result_json(value: Any) -> bytes:

@@ -4,6 +4,7 @@ In a message and in the state, an answer is a JSON object with one of these sets
 
     value                              what a method has returned
     egress, status, body or base64     what a web service has said
+    egress, body or base64             the JSON that an asked function has returned
     failure, rejected                  why there is no result, with the above if the service has answered
     failure, bytes                     the size of an answer for which the state had no room
 """
@@ -28,6 +29,8 @@ from .._codecs.codec import ANY, Codec, Mismatch, convert, from_text
 from .._codecs.hints import evaluate, signature
 from .._codecs.models import StrictCodecs
 from .._codecs.outside import OutsideCodecs
+from .._codecs.stored import StoredCodecs
+from .._values.json import read_json
 from .._values.plain import is_model
 from .failed import Failed
 from .open_questions import reason_of
@@ -88,11 +91,16 @@ class Continuation(Method):
             return _failed(answer, reason_of(answer))
         if "egress" not in answer:
             return convert(self._codec.load, answer.get("value"), self._answer)
+        is_of_function = "status" not in answer
         declared = (it.answer_codec for it in members.outputs if it.id == answer["egress"])
-        # An edit may have removed the output.
-        codec = next(filter(None, declared), None) or OutsideCodecs(self.globals, localise).of(self._hint)
+        codec = next(filter(None, declared), None)
+        if codec is None:
+            # An edit has removed the output.
+            codecs = StoredCodecs(self.globals) if is_of_function else OutsideCodecs(self.globals, localise)
+            codec = codecs.of(self._hint)
         try:
-            return convert(codec.load, _plain_body(codec, answer), "answer")
+            plain = read_json(_body(answer)) if is_of_function else _plain_body(codec, answer)
+            return convert(codec.load, plain, "answer")
         except (Mismatch, ValueError) as error:
             reason = f"the body of the answer does not fit its type: {error}"
             context.unread += (LostAnswer(answer["egress"], reason),)

@@ -1,4 +1,4 @@
-"""The HTTP egresses of a `Harness`, as far as they are asked, and what a node does with answers."""
+"""The web services and functions that a `Harness` asks, and what a node does with answers."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Any
 
 from statefun import Message
 
+from .._classes.asked_functions import ANSWER_BYTES_MAX, encode_answer
+from .._classes.outputs import AskedFunction, Egress
 from .._codecs.outside import OutsideCodecs
 from .._questions.answers import ANSWER, EGRESS
 from .._questions.asking import CONTINUATION, TIMED_OUT, TOKEN_PREFIX
@@ -19,8 +21,6 @@ from .._values.typed import LazyMessage, Value
 from ._clock import Address, Clock, Timer
 from ._module import Module
 
-# As in src/core/value/question.rs.
-_BODY_BYTES_MAX = 120 * 1024
 # A text is matched too, so that these words stay as they are within it.
 _TEXT_OR_NOT_FINITE = re.compile(r'("(?:\\.|[^"\\])*")|[+-]?(?:nan|infinity|inf)\b', re.IGNORECASE)
 
@@ -30,7 +30,7 @@ def take_question(clock: Clock, module: Module | None, asker: Address, sent: Any
     egress = f"{sent.egress_namespace}/{sent.egress_type}"
     question = json.loads(sent.argument.value)
     if module:
-        if not module.http_egresses.get(egress, {}).get("answers"):
+        if egress not in module.asked_functions and not module.http_egresses.get(egress, {}).get("answers"):
             raise ValueError(f"`{egress}` gives no answers: it must be an HTTP egress with `answers: true`")
         module.judge(asker, egress, sent.argument)
     # The format rides along for `answer_question`.
@@ -39,7 +39,9 @@ def take_question(clock: Clock, module: Module | None, asker: Address, sent: Any
     clock.add(Timer(clock.now_ms + question["timeout_ms"], (EGRESS, egress), "", timeout))
 
 
-def answer_question(clock: Clock, egress: str, id: str | None, answer: Any) -> tuple[Message, Address]:
+def answer_question(
+    clock: Clock, outputs: list[Egress], egress: str, id: str | None, answer: Any
+) -> tuple[Message, Address]:
     """Ends the oldest open question to an egress. Returns the message for its asker, and its sender."""
     waiting = clock.set_by(EGRESS)
     fitting = (it for it in waiting if egress in (it.sender[1], it.sender[1].partition("/")[2]))
@@ -49,7 +51,13 @@ def answer_question(clock: Clock, egress: str, id: str | None, answer: Any) -> t
         raise LookupError(f"no question waits for `{egress}`. The open ones are {others}")
     clock.remove(timer)
     asked = json.loads(timer.message.raw_value() or b"")
-    content = {"ticket": asked["ticket"], **_response(answer, asked["answer_format"])}
+    function = next(
+        (it for it in outputs if isinstance(it, AskedFunction) and it.id == timer.sender[1]), None
+    )
+    if function and not isinstance(answer, Failed):
+        content = {"ticket": asked["ticket"], **_returned(function, answer)}
+    else:
+        content = {"ticket": asked["ticket"], **_response(answer, asked["answer_format"])}
     return _answer((timer.message.target_typename, timer.message.target_id), content), timer.sender
 
 
@@ -70,6 +78,13 @@ def with_whole_ticket(clock: Clock, message: Message) -> Message:
     return _answer((message.target_typename, message.target_id), answer)
 
 
+def _returned(function: AskedFunction, answer: Any) -> dict[str, Any]:
+    try:
+        return {"body": encode_answer(function.answer_codec, answer).decode()}
+    except ValueError as error:
+        return {"failure": str(error)}
+
+
 def _response(answer: Any, format: str | None) -> dict[str, Any]:
     if isinstance(answer, Failed):
         return {
@@ -84,8 +99,8 @@ def _response(answer: Any, format: str | None) -> dict[str, Any]:
         body = answer if isinstance(answer, bytes) else message_json(OutsideCodecs({}).dump_any(answer))
     if format == "json":
         body = _corrected_json(body)
-    if len(body) > _BODY_BYTES_MAX:
-        reason = f"the body of the answer has more than {_BODY_BYTES_MAX} bytes: ask for less"
+    if len(body) > ANSWER_BYTES_MAX:
+        reason = f"the body of the answer has more than {ANSWER_BYTES_MAX} bytes: ask for less"
         return {"failure": reason, "status": 200}
     return {"status": 200, "base64": base64.b64encode(body).decode()}
 

@@ -180,12 +180,13 @@ class Harness:
         raise ValueError(f"no method with `@on_request` has the path `{path}`: write /APP/CLASS/ID/METHOD")
 
     def answer(self, egress: str, answer: Any = None, *, id: Optional[str] = None) -> Effects:
-        """Answers the oldest open question to a web service, and delivers the messages that follow.
+        """Answers the oldest open question to a web service or a function, and delivers what follows.
 
         `egress` is the name of the output, and `id` that of the asker. `answer` is a `Failed`, or the body: a
-        text or bytes as they are, and any other value as JSON.
+        text or bytes as they are, and any other value as JSON. For a function, it is what that would return.
         """
-        return self._with_consequences(self._call(*answer_question(self._clock, egress, id, answer)))
+        outputs = [output for members in self._classes.values() for output in members.outputs]
+        return self._with_consequences(self._call(*answer_question(self._clock, outputs, egress, id, answer)))
 
     def state(self, function: Union[str, Type[Function]], id: str, name: str) -> Any:
         """Returns what a field, or `context.storage.NAME`, would be in the next call."""

@@ -44,6 +44,7 @@ class Module:
         self.mqtt_egresses = {egress["id"]: egress for egress in described["mqttEgresses"]}
         self.kafka_egresses = {egress["id"]: egress for egress in described.get("kafkaEgresses", [])}
         self.http_egresses = {egress["id"]: egress for egress in described.get("httpEgresses", [])}
+        self.asked_functions: list[str] = described.get("askedFunctions", [])
 
     @classmethod
     def beside(cls, functions: StatefulFunctions) -> Module | None:

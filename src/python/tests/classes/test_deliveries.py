@@ -82,7 +82,7 @@ class Declarations(unittest.TestCase):
             ("Output(write)", "needs the type of its values"),
             ("Output(write, Sale, headers={})", "has no `headers`"),
             ("Output(write, Sale, retain=False)", "has no `retain`"),
-            ("Output(write, Sale, answer=int)", "has no `answer`"),
+            ("Output(write, Sale, requests_max=2)", "has no `requests_max`"),
             ("Output(write, Sale, refused=[404])", "a list of exception classes"),
             ("Output(write, Sale, refused=ValueError)", "a list of exception classes"),
             ("Output(lambda sales: None, Sale)", "has no name"),
