@@ -8,7 +8,6 @@ use fogfun_core::{TypeName, TypedValue};
 use fogfun_module::{Module, RustObjectsDescription};
 
 use crate::class::Work;
-use crate::deliveries::ReceiverBinder;
 use crate::describe::declarations;
 use crate::dispatch::{MethodDispatcher, RunFn, run};
 use crate::egress::Egresses;
@@ -16,6 +15,7 @@ use crate::encoding::json_value;
 use crate::object::Object;
 use crate::outputs::DestinationKind;
 use crate::questions::TaskCall;
+use crate::receivers::ReceiverBinder;
 use crate::served_class::ServedClass;
 use crate::shape::ShapeTracer;
 use crate::warnings;

@@ -10,10 +10,10 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::Result;
-use crate::deliveries::{Receiver, TypedReceiver};
 use crate::egress::{Egress, ValueKind, placeholders_in};
 use crate::encoding::json_value;
 use crate::outputs::{Destination, DestinationKind, Output, Service, Task};
+use crate::receivers::Receiver;
 use crate::shape::{Shape, ShapeTracer};
 
 /// Registers a `#[function]` at link time, so that `check` can report those that were not added to the `App`.
@@ -152,15 +152,19 @@ impl<T: 'static> EgressConstant for Output<T> {
     }
 
     fn receiver(&self) -> Option<Receiver> {
-        self.receiver.as_ref().map(TypedReceiver::erase)
+        Some(Receiver::Results(self.receiver.as_ref()?.erase()))
     }
 }
 
-impl<Q: 'static, R> EgressConstant for Service<Q, R> {
+impl<Q: 'static, R: 'static> EgressConstant for Service<Q, R> {
     const HAS_ANSWERS: bool = true;
 
     fn describe(&self) -> (Destination, ValueKind) {
         (self.destination, ValueKind::from_type::<Q>())
+    }
+
+    fn receiver(&self) -> Option<Receiver> {
+        Some(Receiver::Questions(self.answerer.as_ref()?.erase()))
     }
 }
 

@@ -2,12 +2,10 @@
 //!
 //! The module binds that function as an operation, which the node runs with one JSON array.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fogfun_core::value::json::DELIVERIES_TYPENAME;
 use fogfun_core::{FunctionError, TypedValue};
-use fogfun_module::Module;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,15 +13,16 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 
-/// A committed result, as the function of an [`Output::to`](crate::Output::to) gets it.
+/// A committed result or question, as the function of an [`Output::to`](crate::Output::to) or a
+/// [`Service::to`](crate::Service::to) gets it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Delivery<T> {
-    /// A text that identifies this result. A repeat of the result has the same key.
+    /// A text that identifies this result or question. A repeat of it has the same key.
     pub key: String,
-    /// The id of the object that has published the value.
+    /// The id of the object that has sent the value.
     pub id: String,
-    /// The published value.
+    /// The published value, or the question.
     pub value: T,
 }
 
@@ -72,7 +71,7 @@ pub(crate) fn read_whole<T: Serialize + DeserializeOwned>(json: &str) -> serde_j
 }
 
 impl<T: 'static> TypedReceiver<T> {
-    pub(crate) fn erase(&self) -> Receiver {
+    pub(crate) fn erase(&self) -> Deliverer {
         let Self { function, read } = *self;
         let call = move |json: &[u8]| {
             // No retry makes a value readable, so it becomes a dead letter and holds up no other.
@@ -80,45 +79,36 @@ impl<T: 'static> TypedReceiver<T> {
                 |error| FunctionError::caused_by("the value does not fit the output's type", error);
             function(read(json).map_err(|error| unreadable(error).into_terminal())?)
         };
-        Receiver { address: function as usize, call: Arc::new(call) }
+        Deliverer { address: function as usize, call: Arc::new(call) }
     }
 }
 
 /// The function of an output, whatever the type of its values.
 #[derive(Clone)]
-pub struct Receiver {
+pub struct Deliverer {
     /// Identifies the user's function.
-    address: usize,
+    pub(crate) address: usize,
     call: Arc<JsonCall>,
 }
 
 type JsonCall = dyn Fn(&[u8]) -> Result + Send + Sync;
 
-/// Binds the functions of an application's outputs as operations.
-#[derive(Default)]
-pub(crate) struct ReceiverBinder {
-    /// A lock for each function, by its address, because two outputs may have the same function.
-    locks: BTreeMap<usize, Arc<Mutex<()>>>,
-}
-
-impl ReceiverBinder {
-    /// `place` is the file and the line of the output.
-    pub(crate) fn bind(
-        &mut self,
-        module: Module,
+impl Deliverer {
+    /// Returns the operation of the output `name`. `place` is its file and its line.
+    pub(crate) fn into_operation(
+        self,
         name: &'static str,
         place: &'static str,
-        receiver: Receiver,
-    ) -> Module {
-        let lock = Arc::clone(self.locks.entry(receiver.address).or_default());
-        module.operation(name, move |deliveries: &TypedValue| -> Result<TypedValue> {
+        lock: Arc<Mutex<()>>,
+    ) -> impl Fn(&TypedValue) -> Result<TypedValue> + Send + Sync {
+        move |deliveries| {
             if deliveries.typename != DELIVERIES_TYPENAME {
                 return Err(FunctionError::terminal(format!("`{name}` is an output: publish to it")));
             }
             let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
-            (receiver.call)(deliveries.bytes())
+            (self.call)(deliveries.bytes())
                 .map_err(|error| FunctionError::caused_by(format!("for the output at {place}"), error))?;
             Ok(TypedValue::default())
-        })
+        }
     }
 }

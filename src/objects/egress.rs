@@ -10,9 +10,9 @@ use fogfun_mqtt::record::MqttRecord;
 use serde_json::Value;
 
 use crate::Result;
-use crate::deliveries::Receiver;
 use crate::encoding::{json_value, pack, pack_bytes};
 use crate::outputs::{Destination, DestinationKind, Placeholders};
+use crate::receivers::Receiver;
 
 /// The most characters of a topic that go into a generated egress id. The other half of the id is for the
 /// namespace.
@@ -38,7 +38,7 @@ pub(crate) struct Egress {
     pub(crate) entities: Vec<Value>,
     /// The placeholders of its topic, apart from `{id}`.
     pub(crate) levels: Vec<&'static str>,
-    /// The function of an `Output::to`.
+    /// The function of an `Output::to` or a `Service::to`.
     pub(crate) receiver: Option<Receiver>,
 }
 

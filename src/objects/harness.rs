@@ -83,6 +83,8 @@ enum QuestionKind {
     /// A question to a web service. Holds an answer that still lacks the test's response, and the time at
     /// which the egress gives up.
     Service(RawAnswer, u64),
+    /// A question to a function, with the same answer and time as one to a web service.
+    Function(RawAnswer, u64),
     /// A question to a task. Holds the request that started it.
     Task(TypedValue),
 }
@@ -161,7 +163,7 @@ impl Harness {
     }
 
     /// Answers the oldest open question to the service or task of this name. `body` is the service's body
-    /// with the status 200, or the task's result as JSON.
+    /// with the status 200, or the result of a task or a function as JSON.
     ///
     /// # Errors
     /// If no such question is open, or a method fails.
@@ -170,8 +172,8 @@ impl Harness {
     }
 
     /// Like [`answer`](Self::answer), with a status. Any status but 2xx is a failure. As on a node, most 4xx
-    /// statuses count as a rejection: the request has had no effect. A task fails with `body` as the reason.
-    /// For a timeout, [`advance`](Self::advance) the clock instead.
+    /// statuses count as a rejection: the request has had no effect. A task or a function fails with `body`
+    /// as the reason. For a timeout, [`advance`](Self::advance) the clock instead.
     ///
     /// # Errors
     /// If no such question is open, or a method fails.
@@ -395,10 +397,18 @@ impl Harness {
             return Ok(());
         }
         if let Some(question) = Question::from_value(&value) {
-            let sent = self.sent_to_egress(sender, &egress, question.text().as_bytes());
-            self.effects.asked.push(sent);
+            let delivery = self.delivery_for(sender, &egress, &question.request.json_body());
+            let is_to_function = delivery.is_some();
+            self.effects
+                .asked
+                .push(Sent { delivery, ..Sent::new(egress.as_str(), question.text().as_bytes()) });
+
             let timeout_ms = self.now_ms.saturating_add(question.timeout_ms.unwrap_or_default());
-            let kind = QuestionKind::Service(question.answer(), timeout_ms);
+            let kind = if is_to_function {
+                QuestionKind::Function(question.answer(), timeout_ms)
+            } else {
+                QuestionKind::Service(question.answer(), timeout_ms)
+            };
             self.open.push(OpenQuestion { asker: sender.clone(), asked: egress, kind });
             return Ok(());
         }
@@ -418,27 +428,28 @@ impl Harness {
                 message_id: MessageId::NONE,
                 has_room: true,
             })?;
-            let sent = self.sent_to_egress(sender, &egress, &body);
-            self.effects.published.push(sent);
+            let delivery = self.delivery_for(sender, &egress, &body);
+            self.effects.published.push(Sent { delivery, ..Sent::new(egress.as_str(), &body) });
         }
         Ok(())
     }
 
-    fn sent_to_egress(&mut self, sender: &Address, egress: &TypeName, body: &[u8]) -> Sent {
-        let mut sent = Sent::new(egress.as_str(), body);
+    /// Returns `None` unless the egress has a function.
+    fn delivery_for(&mut self, sender: &Address, egress: &TypeName, json: &[u8]) -> Option<Delivery<String>> {
         // The function of an output is bound as the operation with the name of its egress.
-        if self.application.operations.contains_key(egress) {
-            self.deliveries += 1;
-            sent.delivery = Some(Delivery::new(format!("harness-{}", self.deliveries), sender.id(), ()));
+        if !self.application.operations.contains_key(egress) {
+            return None;
         }
-        sent
+        self.deliveries += 1;
+        let key = format!("harness-{}", self.deliveries);
+        Some(Delivery::new(key, sender.id(), String::from_utf8_lossy(json).into_owned()))
     }
 }
 
 impl OpenQuestion {
     fn timeout_ms(&self) -> Option<u64> {
         match self.kind {
-            QuestionKind::Service(_, timeout_ms) => Some(timeout_ms),
+            QuestionKind::Service(_, timeout_ms) | QuestionKind::Function(_, timeout_ms) => Some(timeout_ms),
             QuestionKind::Task(_) => None,
         }
     }
@@ -455,6 +466,9 @@ impl OpenQuestion {
             QuestionKind::Service(answer, _) => {
                 (Address::new(CONNECTOR_TYPE, asked.as_str())?, with_response(answer, response).to_value())
             }
+            QuestionKind::Function(answer, _) => {
+                (Address::new(CONNECTOR_TYPE, asked.as_str())?, with_result(answer, response).to_value())
+            }
             QuestionKind::Task(request) => {
                 let outcome = match response.unwrap_or_default() {
                     (200..=299, json) => {
@@ -466,6 +480,16 @@ impl OpenQuestion {
             }
         };
         Ok(Message { target: asker, caller: Some(caller), argument, headers: None })
+    }
+}
+
+/// A function has no status, so the test's status only chooses between a result and the two kinds of failure.
+fn with_result(answer: RawAnswer, response: Option<(u16, &str)>) -> RawAnswer {
+    match response {
+        Some((200..=299, json)) => answer.with_body(json.as_bytes()),
+        Some((status, reason)) if is_refusal_status(status) => answer.rejected(reason),
+        Some((_, reason)) => answer.unknown(reason),
+        None => answer.complete_for_test(None),
     }
 }
 

@@ -28,6 +28,7 @@ fogfun_core::tiny_limits_in_tests!();
 mod app;
 #[doc(hidden)]
 mod arguments;
+mod asked_functions;
 mod built_in;
 mod call;
 #[doc(hidden)]
@@ -51,6 +52,7 @@ mod message_ids;
 mod object;
 mod outputs;
 mod questions;
+mod receivers;
 #[doc(hidden)]
 pub mod refresh;
 mod rejection;

@@ -13,6 +13,7 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::Result;
+use crate::asked_functions::TypedAnswerer;
 use crate::deliveries::{Delivery, TypedReceiver};
 
 /// An MQTT topic, a URL or a function that takes values of the type `T`, for
@@ -33,12 +34,12 @@ pub struct FilledOutput<T> {
     takes: PhantomData<fn(T)>,
 }
 
-/// A web service that takes a `Q` and answers with an `R`, for [`Cx::ask`](crate::Cx::ask).
+/// A web service or a function that takes a `Q` and answers with an `R`, for [`Cx::ask`](crate::Cx::ask).
 ///
 /// It must be a constant in the `impl` of a `#[function]`. A request without a body has the type `()`.
 pub struct Service<Q, R> {
     pub(crate) destination: Destination,
-    types: PhantomData<fn(Q) -> R>,
+    pub(crate) answerer: Option<TypedAnswerer<Q, R>>,
 }
 
 /// Work that may block, such as the read of a serial port, for [`Cx::ask`](crate::Cx::ask).
@@ -159,14 +160,14 @@ impl<Q: Serialize, R> Service<Q, R> {
     #[must_use]
     #[track_caller]
     pub const fn post(name: &'static str, url: &'static str) -> Self {
-        Self { destination: Destination::url(name, "POST", url), types: PhantomData }
+        Self { destination: Destination::url(name, "POST", url), answerer: None }
     }
 
     /// Asks an HTTP egress that `module.yaml` declares with `answers: true`.
     #[must_use]
     #[track_caller]
     pub const fn egress(id: &'static str) -> Self {
-        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), types: PhantomData }
+        Self { destination: Destination::new(DestinationKind::Egress(checked(id))), answerer: None }
     }
 
     /// Makes the question with this body.
@@ -175,12 +176,27 @@ impl<Q: Serialize, R> Service<Q, R> {
     }
 }
 
+impl<Q: Serialize + DeserializeOwned, R: Serialize> Service<Q, R> {
+    /// Asks a function, such as one that reads from a database. Waiting questions are stored under `name`,
+    /// such as `"park/lookup"`.
+    ///
+    /// The function may block. Its calls do not overlap, unless `#[egress(requests_max = …)]` allows that.
+    /// After an error or a crash it gets the question again under the same key, until the question's timeout.
+    /// A [terminal](fogfun_core::FunctionError::terminal) error fails the question at once.
+    #[must_use]
+    #[track_caller]
+    pub const fn to(name: &'static str, function: fn(Delivery<Q>) -> Result<R>) -> Self {
+        let destination = Destination::new(DestinationKind::Function(checked(name)));
+        Self { destination, answerer: Some(TypedAnswerer::new(function)) }
+    }
+}
+
 impl<R> Service<(), R> {
     /// Asks a URL with GET. Waiting questions are stored under `name`, such as `"home/weather"`.
     #[must_use]
     #[track_caller]
     pub const fn get(name: &'static str, url: &'static str) -> Self {
-        Self { destination: Destination::url(name, "GET", url), types: PhantomData }
+        Self { destination: Destination::url(name, "GET", url), answerer: None }
     }
 
     /// Makes a request without a body, and fills [a placeholder](Request::fill). If there is no placeholder,

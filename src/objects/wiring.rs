@@ -165,7 +165,11 @@ impl ModuleYamlBuilder {
             DestinationKind::Egress(_) => return,
             DestinationKind::Topic(topic) => ("fogfun.mqtt.v1/egress", mqtt_spec(egress, topic)),
             DestinationKind::Function(name) => {
-                ("fogfun.http.v1/egress", json!({"id": egress.id.as_str(), "function": name}))
+                let answers = egress.has_answers.then_some(true);
+                (
+                    "fogfun.http.v1/egress",
+                    json!({"id": egress.id.as_str(), "function": name, "answers": answers}),
+                )
             }
             DestinationKind::Url { method, url, .. } => {
                 ("fogfun.http.v1/egress", http_spec(egress, method, url))
@@ -182,9 +186,9 @@ impl ModuleYamlBuilder {
         match self.egresses.iter().find(|(_, other, _)| other["id"] == spec["id"]) {
             None => self.egresses.push((kind, spec, egress.place)),
             Some((.., place)) if egress.receiver.is_some() => {
+                let verb = if egress.has_answers { "ask" } else { "publish to" };
                 let text = format!(
-                    "the output at {place} has the name {} too: publish to that constant, or choose another \
-                     name",
+                    "the output at {place} has the name {} too: {verb} that constant, or choose another name",
                     egress.id
                 );
                 self.add_mistake(egress.place, &text);

@@ -35,8 +35,8 @@ pub struct Sent {
     pub payload: String,
     /// The payload or the body, byte for byte.
     pub bytes: Vec<u8>,
-    /// The key and the id of the delivery, if the value goes to a function of the application.
-    pub(super) delivery: Option<Delivery<()>>,
+    /// The delivery with its value as JSON, if the value goes to a function of the application.
+    pub(super) delivery: Option<Delivery<String>>,
 }
 
 impl Sent {
@@ -56,16 +56,16 @@ impl Sent {
         Ok(decode_text(std::str::from_utf8(&self.bytes)?, &shape)?)
     }
 
-    /// Returns what the function of the output would get, as in `write(vec![sent.delivery()?])`. Its key is
-    /// unique within the harness.
+    /// Returns what the function of the output or service would get, as in `write(vec![sent.delivery()?])`.
+    /// Its key is unique within the harness.
     ///
     /// # Errors
     /// If the value does not go to a function, or does not fit the type.
     pub fn delivery<T: Serialize + DeserializeOwned>(&self) -> Result<Delivery<T>> {
-        let Some(Delivery { key, id, .. }) = &self.delivery else {
+        let Some(Delivery { key, id, value }) = &self.delivery else {
             return Err(format!("`{}` has no delivery, because it does not go to a function", self.to).into());
         };
-        let json = if self.payload.is_empty() { "null" } else { &self.payload };
+        let json = if value.is_empty() { "null" } else { value };
         Ok(Delivery::new(key, id, read_whole(json)?))
     }
 

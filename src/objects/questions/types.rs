@@ -139,6 +139,17 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
                 Err(error) => return Err(error.into()),
             }
         }
+        // Only a web service has a status. An asked function has written the body from the very type.
+        if answer.failure.is_none() && answer.status.is_none() {
+            match serde_json::from_slice(&answer.body_bytes()) {
+                Ok(value) => return Ok(Ok(value)),
+                Err(error) => {
+                    let reason = format!("the function's answer does not fit its type: {error}");
+                    context.note_unread(answer.egress.as_deref().unwrap_or_default(), &reason);
+                    answer = answer.unknown(&reason);
+                }
+            }
+        }
         if answer.failure.is_none()
             && let Some(value) = read_body(&answer, context)
         {
