@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
 use embassy_time::Instant;
+use fogfun_core::admin::windows;
 use fogfun_core::connector::io::TimerHold;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{DelayedEffect, Effects};
@@ -29,8 +30,8 @@ use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
 use fogfun_core::state::value::{
     Envelope, TimerCancellationTag, decode_delayed, decode_delayed_token, encode_delayed,
 };
-use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_core::value::{Address, TypeName};
 use smol_str::SmolStr;
 
 use super::damage::{self, unless_damaged};
@@ -55,6 +56,8 @@ pub(crate) struct Timers {
     held_until: Option<Instant>,
     /// Which due messages wait for a catch-up.
     catch_up_hold: TimerHold,
+    /// The function types whose timers may [await the link](crate::link_waits).
+    awaiting_link: BTreeSet<TypeName>,
 }
 
 /// The key of a delayed message. It starts with the due time, so that the messages of all key groups sort in
@@ -83,8 +86,19 @@ impl Timers {
         if delayed.persisted == Epoch(0) {
             self.fresh.push(timer.clone());
         }
+        if delayed.awaits_link() {
+            self.awaiting_link.insert(delayed.target.function_type().clone());
+        }
         self.count += 1;
         self.hold(timer, delayed);
+    }
+
+    pub(crate) fn awaiting_link(&self) -> &BTreeSet<TypeName> {
+        &self.awaiting_link
+    }
+
+    pub(crate) fn awaiting_link_mut(&mut self) -> &mut BTreeSet<TypeName> {
+        &mut self.awaiting_link
     }
 
     fn hold(&mut self, timer: TimerKey, delayed: DelayedMessage) {
@@ -216,6 +230,7 @@ impl Timers {
     pub(crate) fn adopt<B: BaseRead>(&mut self, base: &B, group: KeyGroup) -> Result<(), BaseError> {
         let mut count = 0;
         let mut tokens = Vec::new();
+        let mut awaiting_link = BTreeSet::new();
         let mut head = None;
         let mut damage = None;
         base.seek(&kind_prefix(group, KeyKind::Delayed), &mut |key, value| {
@@ -227,6 +242,12 @@ impl Timers {
                     damage = Some(damage::damaged(key));
                     return ControlFlow::Break(());
                 };
+                if token.is_some_and(|token| token.starts_with(windows::TOKEN_PREFIX))
+                    && let Some(delayed) = DelayedMessage::read(value)
+                    && delayed.awaits_link()
+                {
+                    awaiting_link.insert(delayed.target.function_type().clone());
+                }
                 count += 1;
                 tokens
                     .extend(token.map(|token| timer.with_id(|id| tokens::entry(id, token, timer.due_ms()))));
@@ -236,6 +257,7 @@ impl Timers {
         })?;
         self.count += count;
         self.tokens.extend(group, &tokens);
+        self.awaiting_link.append(&mut awaiting_link);
         self.heads.extend(head);
         damage.map_or(Ok(()), Err)
     }
@@ -640,6 +662,11 @@ impl DelayedMessage {
     pub(crate) fn tag(&self) -> Option<TimerCancellationTag> {
         let token = self.token.as_deref()?;
         (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerCancellationTag::from_token(token))
+    }
+
+    /// Whether this is the timer of a window that waits for the end of an outage.
+    pub(crate) fn awaits_link(&self) -> bool {
+        windows::awaits_link(&self.envelope.value)
     }
 
     /// Deletes the stored copy, if there is one.

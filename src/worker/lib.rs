@@ -67,6 +67,7 @@ mod large_states;
 mod late_answers;
 mod lateness;
 mod lifecycle;
+mod link_waits;
 mod mailbox;
 mod memory;
 mod migration;
@@ -132,6 +133,7 @@ use large_states::LargeStates;
 use late_answers::LateAnswerWatch;
 use lateness::LatenessTracker;
 use lifecycle::Lifecycle;
+use link_waits::LinkWaits;
 use memory::MemoryAccount;
 use migration::Migrator;
 use objects::PendingObjectRequests;
@@ -277,6 +279,7 @@ pub struct Worker<B, N> {
     /// Lets due timers pass those of a slow function. Its lanes are positions in `timers`, so it must learn
     /// of each new timer, and of each [pass that moves timers](Self::run_rewriting_pass).
     overtaking: TimerOvertaking,
+    link_waits: LinkWaits,
     /// The ids in memory, with their mailboxes and cached states, and whose turn it is.
     instances: Instances,
     /// The embedded functions, one for each type. An instance caches its index into this table.
@@ -368,6 +371,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             admission: AdmissionControl::default(),
             lateness: LatenessTracker::default(),
             overtaking: TimerOvertaking::default(),
+            link_waits: LinkWaits::default(),
             instances: Instances::new(config.seed),
             functions: FunctionTable::default(),
             channels: WorkerChannels::new(&config),
@@ -530,6 +534,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let timeouts = [
             if self.holds_timers() { None } else { self.timers.poll_timeout() },
             self.overtaking.poll_timeout(),
+            self.link_waits.poll_timeout(),
             self.instances.poll_timeout(),
             self.connectors.poll_timeout(),
             self.remote.poll_timeout(),
@@ -685,6 +690,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if self.timers.waits_for_room() {
             self.fire_timers(now);
         }
+        self.advance_link_waits(now);
 
         // Releasing an egress sends it an update, which the flush delivers. The flush also brings the size
         // of each outbox up to date, so the backlogs refill them next. Only then are their loads final.

@@ -31,6 +31,12 @@ pub fn is_closed_window(message: &TypedValue) -> bool {
     message.typename == MESSAGE_TYPENAME && message.bytes().ends_with(b"}}")
 }
 
+/// Whether a message is a timer that waits for the end of an outage. Its last member is then `true`.
+#[inline]
+pub fn awaits_link(message: &TypedValue) -> bool {
+    message.typename == MESSAGE_TYPENAME && message.bytes().ends_with(b"true}")
+}
+
 /// Describes the state or an internal message of time windows for the operator. Returns `None` for a value of
 /// any other type. `time` formats Unix milliseconds.
 pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Option<String> {

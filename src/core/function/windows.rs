@@ -152,6 +152,9 @@ struct Message<A> {
     closed: Option<Open<A>>,
     #[serde(rename = "due", skip_serializing_if = "Option::is_none")]
     due_ms: Option<i64>,
+    /// Whether the node is to fire this timer at the end of the outage. The node expects this member last.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_link: bool,
 }
 
 impl<A> Windows<A> {
@@ -482,11 +485,11 @@ fn apply<A: Serialize + DeserializeOwned>(
 
     let address = context.self_address();
     for window in closed {
-        context.send(address.clone(), message(name, Some(window), None))?;
+        context.send(address.clone(), encode(&Message { closed: Some(window), ..Message::new(name) }))?;
     }
 
-    let Some(Timer { due_ms, .. }) = new_timer else { return Ok(()) };
-    let timer = message::<A>(name, None, Some(due_ms));
+    let Some(Timer { due_ms, awaits_link, .. }) = new_timer else { return Ok(()) };
+    let timer = encode(&Message::<A> { due_ms: Some(due_ms), awaits_link, ..Message::new(name) });
     if due_ms <= context.now().timestamp().as_millisecond() {
         // A message follows the waiting records as a timer does, but precedes the other overdue timers.
         return context.send(address.clone(), timer);
@@ -501,8 +504,10 @@ fn apply<A: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-fn message<A: Serialize>(name: &str, closed: Option<Open<A>>, due_ms: Option<i64>) -> TypedValue {
-    encode(&Message { windows: name.to_owned(), is_last: false, closed, due_ms })
+impl<A> Message<A> {
+    fn new(name: &str) -> Self {
+        Self { windows: name.to_owned(), is_last: false, closed: None, due_ms: None, awaits_link: false }
+    }
 }
 
 fn encode(message: &impl Serialize) -> TypedValue {

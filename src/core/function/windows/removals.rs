@@ -94,10 +94,11 @@ pub fn removal_delay(
     name: &'static str,
 ) -> Result<Option<Duration>, FunctionError> {
     let state = readable_state::<IgnoredAny>(context, name)?;
-    let Some(due_ms) = state.and_then(|state| state.overdue_timer_ms()) else { return Ok(None) };
+    let now_ms = context.now().timestamp().as_millisecond();
+    let Some(due_ms) = state.and_then(|state| state.overdue_timer_ms(now_ms)) else { return Ok(None) };
 
     // A timer whose time has passed was cancelled by the operator, or has become a dead letter.
-    let delay_ms = due_ms + REMOVAL_MARGIN_MS - context.now().timestamp().as_millisecond();
+    let delay_ms = due_ms + REMOVAL_MARGIN_MS - now_ms;
     Ok((delay_ms > 0).then(|| Duration::from_millis(delay_ms.unsigned_abs())))
 }
 

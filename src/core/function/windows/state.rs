@@ -36,6 +36,10 @@ pub(super) const WAITED_MS: i64 = 1_000;
 /// restart and the 30 s until the node reconnects.
 pub(super) const GRACE_MS: i64 = 120_000;
 
+/// How long a timer waits in an outage, unless the node fires it earlier because the outage has ended. A
+/// waiting window so costs no more calls than a reading an hour.
+const OUTAGE_WAIT_MS: i64 = 3_600_000;
+
 /// A window's pending timer is not replaced if it would fire at most this much too late. That avoids setting
 /// a new timer for most readings.
 const TIMER_SLACK_MS: i64 = 1_000;
@@ -74,6 +78,9 @@ pub(super) struct Timer {
     /// the timer stands for a window that would have closed by then, or that waits through an outage.
     #[serde(rename = "overdue_until", default, skip_serializing_if = "Option::is_none")]
     overdue_until_ms: Option<i64>,
+    /// Whether the timer fires at the end of an outage, which may be long before it is due.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_link: bool,
 }
 
 /// Whether readings could reach the function when the timer fired.
@@ -179,23 +186,26 @@ impl<A> State<A> {
         let is_overdue = delay_ms > OVERDUE_MS;
         let is_untimed = self.is_untimed(timer, silence_ms);
         if !is_untimed && (is_overdue || link == LinkState::Away) {
-            let wait_ms = if is_overdue { lateness_ms.max(silence_ms).max(GRACE_MS) } else { GRACE_MS };
+            let wait_ms = if is_overdue { lateness_ms.max(silence_ms).max(GRACE_MS) } else { OUTAGE_WAIT_MS };
+            let awaits_link = !is_overdue;
             let overdue_until_ms = Some(timer.overdue_until_ms.unwrap_or(timer.clock_ms) + delay_ms.max(0));
-            self.timer = Some(Timer { due_ms: now_ms + wait_ms, overdue_until_ms, ..timer });
+            self.timer = Some(Timer { due_ms: now_ms + wait_ms, overdue_until_ms, awaits_link, ..timer });
             return Vec::new();
         }
 
         let closed = self.advance(timer.clock_ms, lateness_ms, now_ms);
         if is_untimed && delay_ms > WAITED_MS && !self.open.is_empty() {
             // Records for the other windows may wait behind this timer, so the clock catches up after them.
-            self.timer = Some(Timer { clock_ms: now_ms, due_ms: now_ms, overdue_until_ms: None });
+            self.timer =
+                Some(Timer { clock_ms: now_ms, due_ms: now_ms, overdue_until_ms: None, awaits_link: false });
         }
         closed
     }
 
-    /// When the timer is due, if it stands for a window that a downtime or an outage has delayed.
-    pub(super) fn overdue_timer_ms(&self) -> Option<i64> {
-        self.timer.filter(|timer| timer.overdue_until_ms.is_some()).map(|timer| timer.due_ms)
+    /// If a downtime or an outage has delayed a window, returns when to look again whether it has closed.
+    pub(super) fn overdue_timer_ms(&self, now_ms: i64) -> Option<i64> {
+        let timer = self.timer.filter(|timer| timer.overdue_until_ms.is_some())?;
+        Some(if timer.awaits_link { timer.due_ms.min(now_ms + GRACE_MS) } else { timer.due_ms })
     }
 
     /// Closes and returns all open windows, for a removal.
@@ -233,10 +243,17 @@ impl<A> State<A> {
             // After a timestamp that jumped ahead was ignored, the id's clock may be years before the window.
             // `max` keeps the timer from waiting that long.
             let due_ms = runs_from_ms + clock_ms - self.clock_ms.max(earliest.start_ms - AHEAD_MS_MAX);
-            let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
+            let is_on_time = |waiting: &Timer| {
+                !waiting.awaits_link && (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms))
+            };
             let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
             let overdue_until_ms = self.timer.and_then(|it| it.overdue_until_ms).filter(|ms| clock_ms <= *ms);
-            self.timer.filter(fits).unwrap_or(Timer { clock_ms, due_ms, overdue_until_ms })
+            self.timer.filter(fits).unwrap_or(Timer {
+                clock_ms,
+                due_ms,
+                overdue_until_ms,
+                awaits_link: false,
+            })
         });
         closed
     }

@@ -64,6 +64,9 @@ _TIME_MIN = 978_307_200 * SECOND
 _OVERDUE = 10 * SECOND
 # How long a timer waits for a backlog. It covers a broker's restart and the 30 s until the node reconnects.
 _GRACE = 120 * SECOND
+# How long a timer waits in an outage, unless the node fires it earlier because the outage has ended. A
+# waiting window so costs no more calls than a reading an hour.
+_OUTAGE_WAIT = 3600 * SECOND
 # A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
 _TIMER_SLACK = SECOND
 # If the node's clock is set back by at most this much, no reading at the call's time is late.
@@ -346,9 +349,11 @@ class Windows(ValueSpec):
         is_untimed = state.lag == 0 and timer["due"] - timer["clock"] < min(self._silence, _OVERDUE)
         is_away = find_header(context.headers, "away") is not None
         if not is_untimed and (delay > _OVERDUE or is_away):
-            wait = max(self._lateness, self._silence, _GRACE) if delay > _OVERDUE else _GRACE
+            wait = max(self._lateness, self._silence, _GRACE) if delay > _OVERDUE else _OUTAGE_WAIT
             overdue_until = timer.get("overdue_until", timer["clock"]) + max(delay, 0)
-            state.timer = {**timer, "due": now + wait, "overdue_until": overdue_until}
+            state.timer = {"clock": timer["clock"], "due": now + wait, "overdue_until": overdue_until}
+            if delay <= _OVERDUE:
+                state.timer["awaits_link"] = True
             return []
 
         closed = self._advance(state, timer["clock"], runs_from=now)
@@ -399,18 +404,17 @@ class Windows(ValueSpec):
         # After a doubted leap, the clock may be years before the window.
         due = runs_from + clock - max(state.clock, state.open[0]["start"] - _AHEAD_MAX)
         waiting = state.timer
-        if (
-            waiting
-            and waiting["clock"] == clock
-            and (not has_moved or 0 <= waiting["due"] - due <= _TIMER_SLACK)
-        ):
-            return waiting
+        if waiting and waiting["clock"] == clock:
+            is_on_time = "awaits_link" not in waiting and 0 <= waiting["due"] - due <= _TIMER_SLACK
+            if is_on_time or not has_moved:
+                return waiting
         if waiting and clock <= waiting.get("overdue_until", 0):
             return {"clock": clock, "due": due, "overdue_until": waiting["overdue_until"]}
         return {"clock": clock, "due": due}
 
     def _send_timer(self, context: CallContext, timer: dict[str, int]) -> None:
-        message = self._message(context, {"due": timer["due"]})
+        # The node expects `awaits_link` as the last member.
+        message = self._message(context, {key: timer[key] for key in ("due", "awaits_link") if key in timer})
         delay = timer["due"] - _now(context)
         if delay <= 0:
             # A message follows the waiting records as a timer does, but precedes the other overdue timers.
@@ -491,7 +495,10 @@ def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
             timer = json.loads(stored[CONTENT])["timer"]
             if timer and "overdue_until" in timer:
                 # A timer whose time has passed was cancelled by the operator, or has become a dead letter.
-                delay = max(delay, timedelta(milliseconds=timer["due"] - _now(context)) + REMOVAL_MARGIN)
+                wait = timer["due"] - _now(context)
+                if "awaits_link" in timer:
+                    wait = min(wait, _GRACE)  # The node may fire that timer long before it is due.
+                delay = max(delay, timedelta(milliseconds=wait) + REMOVAL_MARGIN)
     return delay
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import unittest
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from itertools import groupby
 from pathlib import Path
@@ -42,7 +43,7 @@ def is_record(event: str) -> bool:
 
 
 class ChargerHarness(Harness):
-    """Adds the header with which a node fires a window's timer in an outage."""
+    """Fires a window's timer as a node does: with a header in an outage, and early after it."""
 
     def __init__(self) -> None:
         super().__init__(load(CHARGER, ON_TOPIC), start=START)
@@ -54,6 +55,17 @@ class ChargerHarness(Harness):
         if message.value_typename() == WINDOWS_MESSAGE and (self.is_cut or self.now < self.away_until):
             headers += encode_headers([("away", "true")])
         return super()._pass_on(message, sender, headers)
+
+    def wait(self, minutes: int) -> None:
+        for _ in range(minutes):
+            self.advance(60)
+            if self.is_cut or self.now < self.away_until:
+                continue
+            for timer in self._clock.set_by("home/charger"):
+                if timer.message.typed_value.value.endswith(b"true}"):
+                    self._clock.remove(timer)
+                    self._clock.add(replace(timer, due_ms=self._clock.now_ms))
+            self.advance(0)
 
     @contextmanager
     def noting_failure(self) -> Iterator[None]:
@@ -93,7 +105,7 @@ class ChargerHarness(Harness):
                 self.away_until = self.now + timedelta(minutes=2)
                 self.take(at_broker, as_backlog=True)
             elif not is_record(group[0]):
-                self.advance(60 * int(group[0].split()[1]))
+                self.wait(int(group[0].split()[1]))
             elif self.is_cut:
                 at_broker += group
             else:
