@@ -272,7 +272,8 @@ fn a_timer_that_waited_behind_readings_closes_nothing() {
     room.add(NOON);
     room.stay_down(HOUR + 2 * MINUTE);
     room.add(NOON + MINUTE);
-    let outdated = message::<Summary>(HOURS.name, None, Some((NOON + HOUR + 2 * MINUTE) * 1_000));
+    let due_ms = Some((NOON + HOUR + 2 * MINUTE) * 1_000);
+    let outdated = encode(&Message::<Summary> { due_ms, ..Message::new(HOURS.name) });
     assert!(room.harness.invoke(&attic(), outdated).unwrap().is_empty());
 }
 
