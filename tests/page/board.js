@@ -153,7 +153,7 @@ class Board {
         if (what === "why") return this.why(namespace ? type : null, id, Object.fromEntries(query));
         if (what === "state" && state != null) return this.one(type, id, state);
         if (what === "state") return this.whole(type, id);
-        if (what === "dead-letters" && namespace == null) return { groups: this.groups.map((group) => ({ headline: group.reason, ...group })), dropped: 0 };
+        if (what === "dead-letters" && namespace == null) return { groups: this.groups.map((group) => ({ headline: group.reason, order: group.last_ms, ...group })), dropped: 0 };
         if (what === "dead-letters") {
             const group = this.groups.find(({ key }) => key === namespace);
             if (!group) throw refusal(404, "no such group");
@@ -330,8 +330,8 @@ class Board {
             rates: { step_ms: step, in: counts(11, 2), out: counts(3, 1) },
             flow: this.day === "tangled" ? tangled(place, wire) : {
                 places: [
-                    place("in:home/rooms", "home/{room}/temperature", attic ? "1 set aside" : null), place("in:home/fridges", "home/fridge/{id}/temperature"), place("in:home/power", "home/meter/power"),
-                    place("fn:home/thermostat", "9 ids"), place("fn:home/fridge", "3 ids"), place("fn:home/meter", "1 id"), place("fn:home/bill", "1 id", isBroken ? "fails" : bill && `${bill.count} set aside`),
+                    place("in:home/rooms", "home/{room}/temperature", attic ? "1 dead letter" : null), place("in:home/fridges", "home/fridge/{id}/temperature"), place("in:home/power", "home/meter/power"),
+                    place("fn:home/thermostat", "9 ids"), place("fn:home/fridge", "3 ids"), place("fn:home/meter", "1 id"), place("fn:home/bill", "1 id", isBroken ? "fails" : bill && `${bill.count} dead letters`),
                     place("out:home/climate", "home/{id}/climate"), place("out:home/alarms", "home/alarms"), place("out:home/statistics", "home/fridge/{id}/statistics"), place("out:home/bills", "home/bill"),
                 ],
                 wires: [
@@ -341,7 +341,7 @@ class Board {
                 ],
             },
             is_on_flink: this.isOnFlink, schedules: this.schedules, listener: this.listener, sites: this.sites?.summary ?? null,
-            timers: this.timers().slice(0, 3), timers_count: this.timers().length, waiting_count: 0, dead_letters_count: this.groups.reduce((sum, { count }) => sum + count, 0),
+            timers: this.timers().slice(0, 3), timers_count: this.timers().length, waiting_count: 0, results: [], results_count: 0, dead_letters_count: this.groups.reduce((sum, { count }) => sum + count, 0),
             card: { bytes_written: 19.2e9, bytes_a_day: isFirst ? null : 1.2e9, size_bytes: 32e9, free_bytes: 24.3e9 }, memory: { used_bytes: 16e6, max_bytes: 64e6 }, commit: { median_ms: isFirst ? null : 8, longest_ms: isFirst ? null : 31 },
         };
     }
@@ -369,7 +369,7 @@ function tangled(place, wire) {
         [ride, driver, 62], [driver, ride, 110], [driver, cell, 340], [ride, ride, 14], [passenger, news, 96], [driver, news, 62],
     ];
     return {
-        places: [place(apps, "city/north/passengers/{id}/requests and 1 more", "12 set aside"), ...functions.map((key) => place(key, "12 ids")), place(news, "news/{caller.id}")],
+        places: [place(apps, "city/north/passengers/{id}/requests and 1 more", "12 dead letters"), ...functions.map((key) => place(key, "12 ids")), place(news, "news/{caller.id}")],
         wires: wires.map((one) => wire(...one)),
     };
 }

@@ -70,7 +70,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     // The node says `ready` before it has subscribed, so only a reading that arrives shows that.
     await until("the node does not hear its broker", async () => {
         publish("fridge/kitchen/temperature", "4.5");
-        return !await page.getByText("No message has arrived yet").isVisible();
+        return !await page.getByText("No message has arrived since the start").isVisible();
     });
     publish("fridge/kitchen/temperature", "9.5");
     await sees("All is well");
@@ -82,7 +82,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
         return false;
     });
     await page.locator("text.rate").first().waitFor();
-    await sees("No messages or timers are waiting for a function");
+    await sees("No messages, results or timers are waiting");
     await picture("now");
 
     await page.keyboard.press("/");

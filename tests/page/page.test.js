@@ -52,7 +52,7 @@ promise("a node that has moved to Flink does not claim that no timers wait", {},
     board.timers = () => [];
     await open();
     await sees(page, "timers that wait on Flink");
-    assert.equal(await page.getByText("No messages or timers").count(), 0);
+    assert.equal(await page.getByText("No messages, results or timers").count(), 0);
 });
 
 promise("the listener's clients show their queues and losses", {}, async ({ board, page, open }) => {
@@ -450,7 +450,7 @@ promise("the journal is searched by span and text, and only on request", { day: 
     await page.route(/find=/, (route) => route.abort(), { times: 1 });
     await page.getByRole("button", { name: "Search" }).click();
     assert.deepEqual(await press(page, "Try again"), ["-52", "-53"]);
-    await sees(page, "fogfun why home/meter house --since 2020-12-29T02:00+01:00 --until 2020-12-29T03:00:59.999+01:00 --find -5");
+    await sees(page, "fogfun why home/meter/house --since 2020-12-29T02:00+01:00 --until 2020-12-29T03:00:59.999+01:00 --find -5");
     assert.equal((await press(page, "Clear")).length, 5);
     board.journal = [];
     await open("#why");
@@ -680,7 +680,7 @@ for (const day of ["trouble", "tangled"]) {
 }
 
 promise("each of 15 classes has its own topics, and one row for its outputs", { day: "quiet" }, async ({ board, page, open }) => {
-    const ingress = { key: "in:a/mqtt", name: "a/mqtt", trouble: "2 set aside", topics: {} };
+    const ingress = { key: "in:a/mqtt", name: "a/mqtt", trouble: "2 dead letters", topics: {} };
     const flow = { places: [ingress], wires: [] };
     const names = Array.from({ length: 15 }, (_, i) => `f${i}`);
     for (const name of names) {
@@ -690,7 +690,7 @@ promise("each of 15 classes has its own topics, and one row for its outputs", { 
         flow.wires.push({ from: ingress.key, to: key, a_minute: 1, total: 1 });
         for (const level of "abcdefgh") {
             const topic = `${name}/${level}`;
-            flow.places.push({ key: `out:${topic}`, name: `a/${name}.${level}`, topic, trouble: topic === "f3/c" ? "1 set aside" : null });
+            flow.places.push({ key: `out:${topic}`, name: `a/${name}.${level}`, topic, trouble: topic === "f3/c" ? "1 dead letter" : null });
             flow.wires.push({ from: key, to: `out:${topic}`, a_minute: 2, total: 2 });
         }
     }

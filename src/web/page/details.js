@@ -8,8 +8,14 @@ import { number, way } from "./words.js";
 
 const ROWS = 100;
 
-export const retained = list("Retained values", "retained", "topic or value", (answer) =>
-    h("table.listed", answer.retained.map(({ topic, value }) => h("tr", h("td", h("bdi", topic)), h("td", h("pre", inFull(value)))))));
+export const retained = list("Retained values", "retained", "topic or value", (answer, query) => (query.topic == null
+    ? h("table.listed", answer.retained.map((entry) => retainedRow(entry, query.after)))
+    : answer.retained.map(({ value }) => h("pre.lines", inFull(value)))));
+
+/** `after` is where the row's page begins, so that the node finds its topic as fast as it found that page. */
+const retainedRow = ({ topic, value }, after) => h("tr",
+    h("td", h("bdi", topic)),
+    h("td", h("pre", inFull(value)), value.is_cut && h("a.small", { href: way("retained", null, null, { topic, after }) }, "Show the whole value")));
 
 export const clients = list("Clients", "clients", "client, subscription or topic", (answer) =>
     h("table.listed", answer.clients.map((client) => h("tr",
@@ -27,7 +33,10 @@ const subscriptions = ({ subscriptions: listed, subscriptions_count: count }) =>
     !count && h("p.soft", "no subscriptions"),
 ];
 
-/** Makes a view that the node searches and pages. `path` is also the name of the list in its answer. */
+/**
+ * Makes a view that the node searches and pages. `path` is also the name of the list in its answer. The
+ * parameter `id` or `topic` opens a single entry.
+ */
 function list(name, path, searched, showRows) {
     let query;
     let answer;
@@ -35,7 +44,7 @@ function list(name, path, searched, showRows) {
     let visits = 0;
     const load = (page, changed) => {
         query = { ...query, ...changed };
-        page.remember({ id: query.id, find: query.find });
+        page.remember({ id: query.id, topic: query.topic, find: query.find });
         page.ask();
     };
     return {
@@ -43,21 +52,27 @@ function list(name, path, searched, showRows) {
         command: () => "fogfun status --all",
         isOffered: () => false,
         enter({ parameters }) {
-            query = { id: parameters.get("id"), find: parameters.get("find") ?? "", max: ROWS };
+            const { id, topic, after, find = "" } = Object.fromEntries(parameters);
+            query = { id, topic, after, find, max: ROWS };
             visits += 1;
             answer = null;
         },
         async ask(_page, signal) {
             answer = await get(path, query, signal);
         },
-        show: (page) => [
-            h("h1", query.id == null ? name : [h("a", { href: "#clients" }, name), ": ", h("bdi", query.id)]),
-            searchField(`find ${path} ${visits}`, `Find ${searched}`, query.find, (event) => load(page, { find: event.target.value, after: null })),
-            answer && showRows(answer),
-            answer && h("p.row.small.soft.end", !answer[path].length && (answer.next ? "No match yet." : "No match."),
-                query.after && h("button.plain", { onclick: () => load(page, { after: null }) }, "Show the first"),
-                answer.next && h("button.plain", { onclick: () => load(page, { after: answer.next }) }, "Show the next")),
-        ],
+        show(page) {
+            const opened = query.id ?? query.topic;
+            const search = (event) => load(page, { find: event.target.value, after: null });
+            const isFound = answer?.[path].length > 0;
+            return [
+                h("h1", opened == null ? name : [h("a", { href: way(path) }, name), ": ", h("bdi", opened)]),
+                opened == null && searchField(`find ${path} ${visits}`, `Find ${searched}`, query.find, search),
+                answer && showRows(answer, query),
+                answer && (opened == null || !isFound) && h("p.row.small.soft.end", !isFound && (answer.next ? "No match yet." : "No match."),
+                    query.after && h("button.plain", { onclick: () => load(page, { after: null }) }, "Show the first"),
+                    answer.next && h("button.plain", { onclick: () => load(page, { after: answer.next }) }, "Show the next")),
+            ];
+        },
     };
 }
 

@@ -17,6 +17,12 @@ export const svg = (name, ...rest) => fill((tag) => document.createElementNS("ht
 
 export const find = (selector) => document.querySelector(selector);
 
+/**
+ * Makes the click handler of a button that changes data. It ignores the second click of a double click, which
+ * would repeat the change, or hit the button that has moved into its place.
+ */
+export const singleClick = (handler) => (event) => (event.detail > 1 ? event.preventDefault() : handler?.());
+
 export const searchField = (key, label, value, oninput, ...more) => h("div.find", { key, role: "search" },
     h("input", { id: "find", type: "search", placeholder: label, "aria-label": label, value, autocomplete: "off", spellcheck: "false", oninput }),
     more);

@@ -7,7 +7,7 @@
 import { find, h, svg } from "./dom.js";
 import { FUNCTION_COLUMNS_MAX, isClear, layout } from "./layout.js";
 import { byTopics, countsDeadLetters } from "./topics.js";
-import { asDeadLetters, nounOf, number, typeName, way } from "./words.js";
+import { nounOf, number, typeName, way } from "./words.js";
 
 /** The most places of each kind. Beyond that, the diagram keeps the failing and the busiest ones. */
 const ROWS_MAX = 20;
@@ -74,7 +74,7 @@ function describe({ key, name, label, detail, trouble }, wires) {
     const counted = key.startsWith("fn:") ? detail?.replace(/\bid(?=s?$)/, nounOf(name)) : detail;
     const details = [counted, itself && `${short(itself)} to itself`].filter(Boolean);
     const fails = Boolean(trouble) && !countsDeadLetters(trouble);
-    return { key, name: label ?? typeName(name), isTopic: Boolean(label), detail: details.join(", "), trouble: asDeadLetters(trouble), fails };
+    return { key, name: label ?? typeName(name), isTopic: Boolean(label), detail: details.join(", "), trouble, fails };
 }
 
 /** The class of an arrow. It is broken only if nothing flows while its sender is failing. */

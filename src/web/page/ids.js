@@ -7,7 +7,7 @@ import * as one from "./one.js";
 import { testMessage } from "./send.js";
 import * as table from "./table.js";
 import { pairs } from "./values.js";
-import { lacking, many, nounOf, now, number, prefixOf, quoted, sentence, typeName, way } from "./words.js";
+import { lacking, lastArgument, many, nounOf, now, number, prefixOf, sentence, typeName, way } from "./words.js";
 
 const ROWS = 50;
 /** The most ids that the API returns at once. Beyond that, the user must narrow the search. */
@@ -33,7 +33,7 @@ export default {
     get name() {
         return sentence(`${nounOf()}s`);
     },
-    command: ({ type, id }) => `fogfun state ${id == null ? "list" : `get ${type} ${quoted(id)}`}`,
+    command: ({ type, id }) => `fogfun state ${id == null ? "list" : `get ${type} ${lastArgument(id)}`}`,
     enter(page) {
         const { parameters } = page;
         const isListed = list?.ids.some(({ type, id }) => type === page.type && id === page.id);

@@ -5,13 +5,16 @@ import { find, h, svg } from "./dom.js";
 import { flow } from "./flow.js";
 import { clientLink } from "./details.js";
 import { inWords } from "./values.js";
-import { asDeadLetters, bytes, clock, few, many, nameOf, number, say, saySentence, span, until, way, now as boardTime } from "./words.js";
+import { bytes, clock, few, many, nameOf, number, say, saySentence, span, until, way, now as boardTime } from "./words.js";
 
 const MINUTE_MS = 60_000;
 /** Samples in a full chart: ten minutes. */
 const SAMPLES = 120;
 /** The most timers in the expanded list. Each id also shows its own timers. */
 const TIMERS_MAX = 100;
+
+/** A result that has waited for less is merely on its way. */
+const AGE_SHOWN_MS = 1000;
 
 /** The expanded list of timers; null while the view shows only the next three. */
 let timers = null;
@@ -41,7 +44,7 @@ export default {
 const LINKS = { why: "See why", ids: "Open its state", letters: "See the messages", boards: "See the boards", sites: "See the sites" };
 
 const need = ({ headline, detail, advice, since_ms: since, link, command }) => h("li",
-    h("div", h("strong", saySentence(asDeadLetters(headline))), " ",
+    h("div", h("strong", saySentence(headline)), " ",
         h("span", since && `Since ${clock(since)}. `, advice && say(advice), !link && command && [" ", h("code", command)]),
         detail && h("p.small.soft", say(detail))),
     link && h("a", { href: `#${link}` }, LINKS[link.split("/")[0]] ?? "See it"));
@@ -52,7 +55,7 @@ const unrouted = ({ listener: { unrouted: count, unrouted_topic: topic }, meant_
     nearest && [" The most similar topic of a function is ", h("q", nearest), "."]);
 
 const first = (command) => h("div.first",
-    h("p.lead", "No message has arrived yet. To send one, use ", h("a", { href: "#ids" }, "the form for test messages"), " or run:"),
+    h("p.lead", "No message has arrived since the start. To send one, use ", h("a", { href: "#ids" }, "the form for test messages"), " or run:"),
     h("pre.type", command));
 
 /** The chart of the last ten minutes, with the newest sample on the right. */
@@ -106,7 +109,7 @@ function clients({ connected, absent, queued, dropped, retained, clients: listed
 }
 
 function waits(page) {
-    const { timers: next, timers_count: count, waiting_count: messages, schedules, is_on_flink: isOnFlink } = page.now;
+    const { timers: next, timers_count: count, waiting_count: messages, results_count: results, schedules, is_on_flink: isOnFlink } = page.now;
     const all = () => {
         timers = next;
         page.ask();
@@ -121,16 +124,26 @@ function waits(page) {
         h("td", due ? clock(due) : ""),
         h("td", name, " ", h("span.soft", `for ${id ?? "all ids"} of ${target}`)),
         h("td.soft", (sending && "under way") || (isUnset && "waits for the clock") || (due ? until(due) : "")));
-    const waiting = [messages && many(messages, "message"), count && many(count, "timer")].filter(Boolean);
+    const counts = Object.entries({ message: messages, result: results, timer: count });
+    const waiting = counts.filter(([, amount]) => amount > 0).map(([noun, amount]) => many(amount, noun));
     return h("div",
-        h("h2", "Waiting ", h("small.soft", waiting.join(" and "))),
+        h("h2", "Waiting ", h("small.soft", waiting.join(", "))),
+        results > 0 && backlogs(page.now),
         waiting.length
             ? h("table.timers", h("tbody", (timers ?? next).map(row)))
-            : !isOnFlink && h("p.soft", "No messages or timers are waiting for a function."),
+            : !isOnFlink && h("p.soft", "No messages, results or timers are waiting."),
         isOnFlink && h("p.soft", "This node cannot see the messages and timers that wait on Flink."),
         !timers && next.length < count && h("button.plain.small", { onclick: all },
             `Show ${count <= TIMERS_MAX ? "all" : "the next"} ${number(Math.min(count, TIMERS_MAX))}`),
         schedules.length > 0 && [h("h2", "Schedules"), h("table.timers.schedules", h("tbody", schedules.map(tick)))]);
+}
+
+/** The outputs at which results wait. The node counts an age from its start, so a result may be older. */
+function backlogs({ results, flow: { places } }) {
+    const row = ({ name, count, age_ms: age }) => h("tr", { key: name },
+        h("td", many(count, "result"), " for ", h("bdi", places.find(({ key }) => key === `out:${name}`)?.topic ?? name)),
+        h("td.soft", age >= AGE_SHOWN_MS && `the oldest for at least ${span(age)}`));
+    return h("table.backlogs", { key: "backlogs" }, h("tbody", results.map(row)));
 }
 
 const board = ({ board: name, started_ms: started, version, card, memory, commit, processes }) => h("div",

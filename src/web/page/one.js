@@ -1,35 +1,26 @@
-// The details of one id: its editable state, its timers, its waiting messages and its last calls.
+// The details of one id: its state, its timers, its waiting messages and its last calls.
 
-import { change, explain, get, pathOf } from "./api.js";
+import { change, get, pathOf } from "./api.js";
 import * as calls from "./calls.js";
-import { find, h } from "./dom.js";
+import { find, h, singleClick } from "./dom.js";
+import * as editor from "./editor.js";
 import * as lastChange from "./changes.js";
 import { testMessage } from "./send.js";
 import { fieldsOf } from "./table.js";
-import { choiceOf, inFull, inWords, labelled, pairs, plainOf } from "./values.js";
-import { ago, asDeadLetters, asSentence, clock, lacking, many, nounOf, number, prefixOf, quoted, senderOf, until, way, withData } from "./words.js";
+import { exactPairs, inFull, inWords, labelled } from "./values.js";
+import { ago, asSentence, clock, lacking, lastArgument, many, nounOf, number, prefixOf, senderOf, until, way, withData } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
 const PARTS_MAX = 40;
 /** A class notes in such a state what it has published. */
 const PUBLISHED = "_published_";
-/** Selects the control of the editor. The form of a test message has such controls too. */
-const EDITOR = ".state :is(textarea, select)";
-const BOOL_TYPE = "io.statefun.types/bool";
-/** The choices of a bool that no class declares. */
-const BOOLS = [{ label: "no", value: false, text: "false" }, { label: "yes", value: true, text: "true" }];
 
 /** The board's last answer, with the id's path. */
 let known = null;
 /** The tables of which all entries are shown, by their paths. */
 const unfolded = new Set();
-/**
- * The open editor: `{ path, was, wrong, isSaving, choices, chosen }`. `was` is the stored text, `wrong` an
- * error message, and `chosen` an index into `choices`, if the state has any.
- */
-let editing = null;
-/** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
+/** The result of the last change to a whole id: `{ path, said }`. */
 let outcome = null;
 /** The path of the id whose removal waits for the user's confirmation. */
 let removing = null;
@@ -51,7 +42,7 @@ export function show(page, ofClass, listed) {
     const fields = ofClass && states.length ? fieldsOf(ofClass, states) : [];
     const others = states.filter(({ name }) => !fields.some((field) => field.name === name) && !(ofClass && name.startsWith(PUBLISHED)));
     return h("div.one", { key: known.path }, title,
-        h("p.soft", trouble && h("span.need", asSentence(asDeadLetters(trouble)), " "), last && `Last message ${ago(last)}. `,
+        h("p.soft", trouble && h("span.need", asSentence(trouble), " "), last && `Last message ${ago(last)}. `,
             h("a", { href: way("why", page.type, page.id) }, "Why did it do that?")),
         testMessage(page),
         outcome?.path === known.path && h("p.said", { role: "status" }, outcome.said),
@@ -74,11 +65,11 @@ function timerRow({ due_ms: due, value, from, key }, page) {
         return count ? `Cancelled: ${inWords(value)}.` : "The timer already fired or was replaced.";
     });
     return h("div.state.timer", { key }, h("span", clock(due)), h("span", inWords(value), " ", h("small.soft", until(due))),
-        page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: cancel }, "Cancel"));
+        page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: singleClick(cancel) }, "Cancel"));
 }
 
 const moreTimers = (page) => h("p.state.soft", `This ${nounOf(page.type)} may have later timers. To list them, run `,
-    h("code", withData(`fogfun timers ${page.type} ${quoted(page.id)}`, page)), ".");
+    h("code", withData(`fogfun timers ${page.type} ${lastArgument(page.id)}`, page)), ".");
 
 function removal(ofClass, page) {
     const { path, id } = known;
@@ -97,13 +88,13 @@ function removal(ofClass, page) {
     return h("div.removal", { key: "confirm" },
         h("p", "Remove ", h("bdi", id), " permanently, with its state and its own timers?",
             topics.length > 0 && ` This also clears ${topics.join(", ")}.`),
-        h("div.row", h("button.main.drop", { onclick: remove }, "Remove"), h("button", { onclick: confirm(null) }, "Keep")));
+        h("div.row", h("button.main.drop", { onclick: singleClick(remove) }, "Remove"), h("button", { onclick: confirm(null) }, "Keep")));
 }
 
 /** Makes a change to the whole id, and shows the sentence that `action` returns, or its error. */
 async function act(page, action) {
     const { path } = known;
-    outcome = { path, said: await action().catch(told) };
+    outcome = { path, said: await action().catch(editor.explainChange) };
     await page.ask();
     find(".one .said")?.scrollIntoView({ block: "nearest" });
 }
@@ -113,18 +104,15 @@ const waitingRow = ({ from, value }) => h("p.state", h("code", inFull(value)), "
 function stateRow(state, page) {
     const { name, label = name, value, unit, expires_ms: expires, entries } = state;
     const path = `${known.path}/${encodeURIComponent(name)}`;
-    if (editing?.path === path) return editor(label, page);
-    const note = outcome?.path === path && h("small", { role: "status" }, outcome.said, " ",
-        outcome.undo && [h("code", short(outcome.before)), " ", h("button.plain", { onclick: outcome.undo }, "Undo")]);
+    if (editor.isOpen(path)) return editor.show(label, page);
     return h("div.state", { key: path },
         h("span.soft", lastChange.button(state, page)),
         h("div.pairs",
-            entries ? tableOf(state, path, page) : pairs(labelled(value, state.choices), PARTS_MAX),
+            entries ? tableOf(state, path, page) : exactPairs(labelled(value, state.choices), PARTS_MAX),
             unit && value && value.text !== "null" && h("span.unit.soft", unit),
             expires && h("small.soft", `expires ${until(expires)}, at ${clock(expires)}`),
-            note),
-        !entries && page.mayChange && h("button.plain.small",
-            { "aria-label": `Edit ${label}`, "data-path": path, onclick: () => edit(path, state, page) }, "Edit"),
+            editor.note(path)),
+        !entries && page.mayChange && editor.button(path, state, page),
         lastChange.show(state, page));
 }
 
@@ -137,90 +125,8 @@ function tableOf({ entries, is_all: isAll }, path, page) {
     const rows = isShort ? entries : entries.slice(0, ENTRIES_MAX);
     return [
         !entries.length && h("span.soft", "no entries"),
-        h("ul.entries", rows.map(({ key, value }) => h("li", key && h("i", inWords(key)), pairs(value)))),
+        h("ul.entries", rows.map(({ key, value }) => h("li", key && h("i", inWords(key)), exactPairs(value)))),
         !isShort && h("button.plain.small", { onclick: unfold }, `Show ${isAll ? "all" : "the first"} ${number(entries.length)}`),
         isShort && !isAll && h("small.soft", "There are more entries than this page can show."),
     ];
-}
-
-/** Opens the editor. Fetches the value again, because the shown one may be shortened or outdated. */
-async function edit(path, state, page) {
-    try {
-        const { value } = state.isDefault ? state : await get(path);
-        const choices = state.choices ?? (value?.type === BOOL_TYPE ? BOOLS : null);
-        const chosen = choices?.indexOf(choiceOf(choices, plainOf(value)));
-        if (value && value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
-        else editing = { path, was: value?.text ?? null, wrong: "", choices, chosen };
-    } catch (error) {
-        outcome = { path, said: told(error) };
-    }
-    page.draw();
-    find(EDITOR)?.focus();
-}
-
-const told = (error) => explain(error) + (error.status ? "" : " The change will not be applied twice.");
-
-const short = (text) => (text.length <= 400 ? text : `${text.slice(0, 400)}…`);
-
-function editor(name, page) {
-    const { path, was, wrong, choices } = editing;
-    const close = () => {
-        editing = null;
-        page.draw();
-        find(`[data-path="${CSS.escape(path)}"]`)?.focus();
-    };
-    const submit = async (event) => {
-        event.preventDefault();
-        const open = editing;
-        if (open.isSaving) return;
-        open.isSaving = true;
-        await save(path, choices ? choices[open.chosen].text : find(EDITOR).value, was, page);
-        open.isSaving = false;
-    };
-    const control = { "aria-label": `New value of ${name}`, "aria-describedby": "wrong" };
-    return h("div.state", { key: `${path} edited` },
-        h("span.soft", name),
-        h("span.small.soft", "current value: ", h("code", short(was ?? "nothing"))),
-        h("form", { onsubmit: submit },
-            choices
-                ? choiceField(control)
-                : h("textarea", { ...control, rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false", onkeydown: saveOnEnter }),
-            h("p.small.need", { id: "wrong", role: "alert" }, wrong),
-            h("div.row", h("button.main", "Save"), h("button", { type: "button", onclick: close }, "Cancel"),
-                h("small.soft", "The next message sees the new value.", !choices && " Shift+Enter starts a new line."))));
-}
-
-/** Nothing is selected if the stored value is none of the choices. The form then waits for a choice. */
-function choiceField(control) {
-    const onchange = (event) => { editing.chosen = event.target.selectedIndex; };
-    return h("div.fields", h("select", { ...control, required: true, value: editing.chosen, onchange },
-        editing.choices.map(({ label }, i) => h("option", { value: i }, label))));
-}
-
-/** Enter saves a text of one line. In a longer text, it starts a new line. */
-function saveOnEnter(event) {
-    const { key, shiftKey, isComposing, repeat, target } = event;
-    if (key !== "Enter" || shiftKey || isComposing || target.value.includes("\n")) return;
-    event.preventDefault();
-    // The key may still be down from opening the editor.
-    if (!repeat) target.form.requestSubmit();
-}
-
-async function save(path, text, was, page) {
-    try {
-        const { now, warning } = await change("PUT", path, { text, was });
-        const undo = was != null && (() => save(path, was, now?.text, page));
-        const said = warning ? `Changed, but ${warning}.` : "Changed.";
-        outcome = { path, said: undo ? `${said} Before:` : said, before: was, undo };
-        editing = null;
-        lastChange.close();
-        await page.ask();
-    } catch (error) {
-        const now = error.status === 409 ? error.answer.now?.text : null;
-        if (!editing) outcome = { path, said: told(error) };
-        else if (now != null) editing = { ...editing, isSaving: false, was: now, wrong: "The value changed while you were editing. Check the current value above, then save again to overwrite it." };
-        else editing.wrong = told(error);
-    }
-    page.draw();
-    find(editing ? EDITOR : `[data-path="${CSS.escape(path)}"]`)?.focus();
 }

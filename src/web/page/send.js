@@ -1,7 +1,8 @@
 // The form that sends a test message to a topic or straight to a function, or that calls a method.
 
 import { change, get, pathOf } from "./api.js";
-import { find, h, select } from "./dom.js";
+import { find, h, select, singleClick } from "./dom.js";
+import { topicFor } from "./ingress.js";
 import { inFull } from "./values.js";
 import { asSentence, functionTypes, typeName, way } from "./words.js";
 
@@ -20,7 +21,7 @@ const TYPES = new Map([
     ["io.statefun.types/bool", "True or false"],
     ["fogfun.types/bytes", "Bytes"],
 ]);
-/** The node shows an operation's result as a which cannot be sent. */
+/** The node shows an operation's result as a text, which cannot be sent. */
 const OPERATION_RESULT = "fogfun.types/operation-result";
 /** The node waits 20 s for the answer of a method. */
 const CALL_MS_MAX = 30_000;
@@ -28,8 +29,9 @@ const DESTINATIONS = new Map([["topic", "A topic"], ["function", "A function"], 
 
 /**
  * The open form, or null. `place` is the route at which it was opened, `calls` are recent calls that serve as
- * examples, `topics` are those of the ingresses, and `classes` have the methods. `outcome` is `{ type, id }`
- * after a message was sent, with `value` or `warning` after a call, or `{ error, isNew }` after a failure.
+ * examples, `topics` are those of the ingresses, and `classes` have the methods. `hasTopic` says whether a
+ * topic is known that serves the form. `outcome` is `{ type, id }` after a message was sent, with `value` or
+ * `warning` after a call, or `{ error, isNew }` after a failure.
  */
 let form = null;
 
@@ -70,7 +72,7 @@ export function testMessage(page) {
             oninput: (event) => { form.text = event.target.value; },
         }),
         h("div.row",
-            h("button.main", { disabled: form.isSending }, isCall ? "Call" : "Send"),
+            h("button.main", { disabled: form.isSending, onclick: singleClick() }, isCall ? "Call" : "Send"),
             h("button", { type: "button", onclick: close }, "Close"),
             h("small.soft", "The message is real: it changes state, and results go out.")),
         h("p.small", { role: "status" }, outcomeOf(form.outcome, page)));
@@ -79,7 +81,7 @@ export function testMessage(page) {
 function destinationField(page) {
     const types = page.id == null ? functionTypes() : [form.type];
     const withMethods = types.find((type) => methodsOf(type).length > 0);
-    const isOffered = { topic: form.topics.length > 0, function: true, method: withMethods != null };
+    const isOffered = { topic: form.hasTopic, function: true, method: withMethods != null };
     const offered = [...DESTINATIONS].filter(([key]) => isOffered[key]);
     if (offered.length === 1) return null;
     const choose = (event) => {
@@ -146,7 +148,7 @@ function outcomeOf(outcome, page) {
     const { type, id, value, warning, error, isNew } = outcome;
     if (isNew) {
         return [h("span.need", "This id has no state, so the method was not called. "),
-            h("button.plain", { type: "button", onclick: () => send(page, id) }, "Call it anyway")];
+            h("button.plain", { type: "button", onclick: singleClick(() => send(page, id)) }, "Call it anyway")];
     }
     if (error) return h("span.need", asSentence(error));
     const link = h("a", { href: way("why", type, id) }, "See what it did");
@@ -162,15 +164,21 @@ const canBeSent = ({ message }) => message.text != null && !message.call && !mes
 async function open(page) {
     const place = placeOf(page);
     // The form also works without examples.
-    const { calls } = await get("why").catch(() => ({ calls: [] }));
+    const paths = page.id == null ? ["why"] : [`why/${pathOf(page.type, page.id)}`, "why"];
+    const calls = (await Promise.all(paths.map(recentCalls))).flat();
     const { topics } = await get("topics").catch(() => ({ topics: [] }));
     const { classes } = await get("ids", { max: 1 }).catch(() => ({ classes: {} }));
     const type = page.type ?? calls.find(({ from }) => from.topic != null)?.type ?? functionTypes()[0] ?? "";
-    const destination = topics.length > 0 ? "topic" : "function";
-    form = { place, topics, classes, destination, calls: calls.filter(canBeSent), isSending: false };
+    form = { place, topics, classes, calls: calls.filter(canBeSent), isSending: false };
     chooseType(type, page);
+    form.destination = form.hasTopic ? "topic" : "function";
     page.draw();
     find(".send textarea")?.focus();
+}
+
+async function recentCalls(path) {
+    const { calls } = await get(path).catch(() => ({ calls: [] }));
+    return calls;
 }
 
 function chooseType(type, page) {
@@ -186,11 +194,13 @@ function takeExample(page) {
     const example = records.find(({ id }) => id === page.id) ?? records[0] ?? examples[0];
     form.id = page.id ?? example?.id ?? "";
     form.text = example?.message.text ?? "";
-    const declared = form.topics.find(({ types }) => types.includes(form.type)) ?? form.topics[0];
-    const isOwn = example?.from.topic != null && example.id === form.id;
-    const filled = declared?.topic.split("{id}").join(form.id || "{id}");
-    form.topic = isOwn ? example.from.topic : /[{+#]/.test(filled) ? declared.example : filled;
     form.valueType = example?.message.type ?? JSON_TYPE;
+
+    const declared = form.topics.filter(({ types }) => types.includes(form.type));
+    form.topic = page.id == null
+        ? example?.from.topic ?? (declared[0] ?? form.topics[0])?.example
+        : topicFor(page.id, declared, example);
+    form.hasTopic = form.topics.length > 0 && form.topic != null;
 }
 
 /** `confirmedId` is an id without a state that the user wants to call anyway. */
@@ -204,9 +214,7 @@ async function send(page, confirmedId) {
         if (sent.destination === "method") {
             sent.outcome = await call(id === confirmedId);
         } else if (sent.destination === "topic") {
-            const { count } = await change("POST", "records", { topic: sent.topic, payload: text });
-            const topics = sent.topics.map(({ topic }) => topic).join(", ");
-            sent.outcome = count ? {} : { error: `No ingress subscribes to this topic. The topics are ${topics}.` };
+            sent.outcome = await sendRecord(page);
         } else {
             await change("POST", `messages/${pathOf(type, id)}`, { text, type: valueType });
             sent.outcome = { type, id };
@@ -219,6 +227,15 @@ async function send(page, confirmedId) {
     }
     sent.isSending = false;
     page.draw();
+}
+
+/** Sends to the topic, and returns the outcome. On the view of one id, the node refuses a record for another. */
+async function sendRecord({ type, id }) {
+    const { topic, text, topics } = form;
+    const receiver = id == null ? null : `${type}/${id}`;
+    const { count } = await change("POST", "records", { topic, payload: text, receiver });
+    if (count) return receiver ? { type, id } : {};
+    return { error: `No ingress subscribes to this topic. The topics are ${topics.map((known) => known.topic).join(", ")}.` };
 }
 
 /** Calls the chosen method, and returns the outcome. An empty optional argument is left out. */

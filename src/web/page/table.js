@@ -3,7 +3,7 @@
 
 import { h } from "./dom.js";
 import { labelled } from "./values.js";
-import { ago, asDeadLetters, prefixOf, way } from "./words.js";
+import { ago, prefixOf, way } from "./words.js";
 
 /** The order of a table until the user chooses another. `name` is that of a state, or `id`. */
 export const BY_ID = { name: "id", isDescending: false };
@@ -58,6 +58,6 @@ function row({ type, id, last_ms: last, trouble, states }, columns) {
         lastCall("td", trouble, last));
 }
 
-export const lastCall = (tag, trouble, last) => h(`${tag}.small.${trouble ? "need" : "soft"}`, asDeadLetters(trouble) || (last ? ago(last) : ""));
+export const lastCall = (tag, trouble, last) => h(`${tag}.small.${trouble ? "need" : "soft"}`, trouble || (last ? ago(last) : ""));
 
 const td = (state) => h(state.isNumber ? "td.number" : "td", { title: state.cell?.length > LETTERS_SHORT && state.cell }, cellOf(state));

@@ -8,6 +8,8 @@ const PARTS_MAX = 8;
 /** The most parts that `differences` compares. */
 const COMPARED_MAX = 1000;
 const TEXT_MAX = 80;
+/** The most significant digits that a float has. */
+const DIGITS_MAX = 17;
 const STRING_TYPE = "io.statefun.types/string";
 
 /** A message or a result: `"kWh 0.021, heating false"` */
@@ -21,11 +23,14 @@ function summary(value, word) {
     return parts.map(([name, text]) => (name ? `${name} ${text}` : text)).join(", ") + (more ? " …" : "");
 }
 
+/** Like `pairs`, but numbers have all their digits. */
+export const exactPairs = (value, partsMax) => pairs(value, partsMax, exactWord);
+
 /** Each part with its name: `last 4.6  mean 4.7`. */
-export function pairs(value, partsMax = PARTS_MAX) {
-    const { parts, more } = partsOf(value, partsMax, stateWord);
+export function pairs(value, partsMax = PARTS_MAX, word = stateWord) {
+    const { parts, more } = partsOf(value, partsMax, word);
     return [
-        parts.map(([name, word]) => h("span", name && h("i", name), word)),
+        parts.map(([name, text]) => h("span", name && h("i", name), text)),
         more && h("span.soft", "and more"),
     ];
 }
@@ -118,8 +123,15 @@ export function stateWord(part, text) {
     if (part == null) return "None";
     if (part === true) return "yes";
     if (part === false) return "no";
-    return typeof part === "number" && Math.abs(part) <= Number.MAX_SAFE_INTEGER ? number(part) : sentWord(part, text);
+    if (part === "None") return "“None”";
+    return isSafeNumber(part) ? number(part) : sentWord(part, text);
 }
+
+const exactWord = (part, text) =>
+    (isSafeNumber(part) ? cut(part.toLocaleString("en", { maximumSignificantDigits: DIGITS_MAX })) : stateWord(part, text));
+
+/** A larger number has lost digits in the browser. */
+const isSafeNumber = (part) => typeof part === "number" && Math.abs(part) <= Number.MAX_SAFE_INTEGER;
 
 /** `text` is the part as it was sent, if that is known. */
 function sentWord(part, text) {

@@ -22,7 +22,7 @@ let resets = 0;
 export default {
     name: "Why",
     command: ({ type, id }) => [
-        id == null ? "fogfun why" : `fogfun why ${type} ${quoted(id)}`,
+        id == null ? "fogfun why" : `fogfun why ${quoted(`${type}/${id}`)}`,
         ...Object.entries(optionsOf(filter)).filter(([, text]) => text).map(([name, text]) => `--${name} ${quoted(text)}`),
     ].join(" "),
     enter(page, before) {

@@ -65,10 +65,10 @@ export function bytes(count) {
     return `${number(count < 10 ? Math.round(count * 10) / 10 : Math.round(count))} ${units[unit]}`;
 }
 
-/** Renders the parts of a text that are in backticks as quotations. */
+/** Renders the parts of a text that are in backticks as quotations, or as code if they are commands. */
 export function say(text) {
     const parts = tidied(text).split("`");
-    return parts.length % 2 ? parts.map((part, i) => (i % 2 ? h("q", part) : part)) : text;
+    return parts.length % 2 ? parts.map((part, i) => (i % 2 ? h(part.startsWith("fogfun ") ? "code" : "q", part) : part)) : text;
 }
 /** Like `say`, and adds a full stop if the text has none. */
 export const saySentence = (text) => [say(text), /[.!?…]$/.test(tidied(text)) ? "" : "."];
@@ -80,11 +80,6 @@ export const sentence = (text) => (/^[a-z]+( |$)/.test(text) ? text.charAt(0).to
 export const asSentence = (text) => saySentence(sentence(text));
 /** Says why an answer is incomplete, if it is. */
 export const lacking = (text) => text && h("p.need", asSentence(text));
-
-/** The node's labels and problems say "set aside", which scripts read. The manual's word is "dead letter". */
-export const asDeadLetters = (text) => text
-    ?.replace(/^(\d+) set aside$/, (_, count) => many(Number(count), "dead letter"))
-    .replace(/^(\d+) messages? of (.+?) (?:is|are) set aside/, (_, count, of) => `${many(Number(count), "dead letter")} of ${of}`);
 
 let types = [];
 /** Function types whose short name is not unique. */
@@ -131,8 +126,15 @@ export const unrecorded = (since, page) => [
 /** Quotes a word for a shell, if necessary. */
 export const quoted = (id) => (/^[\w./:@%+-]+$/.test(id) ? id : `'${id.replaceAll("'", "'\\''")}'`);
 
-/** Appends the node's data directory to a command, once the page knows it. */
-export const withData = (command, page) => (page.now ? `${command} --data ${quoted(page.now.data)}` : command);
+/** Writes an id as the last argument of a command. Without `--`, a leading dash would make it an option. */
+export const lastArgument = (id) => `${id.startsWith("-") ? "-- " : ""}${quoted(id)}`;
+
+/** Adds the node's data directory to a command's options, once the page knows it. */
+export function withData(command, page) {
+    if (!page.now) return command;
+    const [, options = command, rest = ""] = command.match(/^([^']*?)( -- .*)$/s) ?? [];
+    return `${options} --data ${quoted(page.now.data)}${rest}`;
+}
 
 /** The link to a view of this page: `way("why", "example/fridge", "kitchen", { find: "alarm" })`. */
 export function way(view, type, id, parameters = {}) {

@@ -1,0 +1,143 @@
+// Edits one state of an id, and undoes the edit. A state is known by its path in the API. A value is its text
+// here, or null for `None`.
+
+import { change, explain, get } from "./api.js";
+import * as lastChange from "./changes.js";
+import { find, h, singleClick } from "./dom.js";
+import { choiceOf, plainOf } from "./values.js";
+import { say } from "./words.js";
+
+/** Selects the control of the editor. The form of a test message has such controls too. */
+const CONTROL = ".state :is(textarea, select)";
+const BOOL_TYPE = "io.statefun.types/bool";
+/** The choices of a bool that no class declares. */
+const BOOLS = [{ label: "no", value: false, text: "false" }, { label: "yes", value: true, text: "true" }];
+const TEXT_SHOWN_MAX = 400;
+
+/**
+ * The open editor: `{ path, state, was, wrong, isSaving, overwrites, choices, chosen }`. `was` is the stored
+ * value, `wrong` an error message, and `chosen` an index into `choices`, if the state has any. `overwrites`
+ * is set once the user has been told that the value changes meanwhile.
+ */
+let editing = null;
+/** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
+let outcome = null;
+
+export const isOpen = (path) => editing?.path === path;
+
+export const button = (path, state, page) => h("button.plain.small",
+    { "aria-label": `Edit ${state.label ?? state.name}`, "data-path": path, onclick: () => open(path, state, page) }, "Edit");
+
+/** Tells the result of the last edit, if that was of this state. */
+export const note = (path) => outcome?.path === path && h("small", { role: "status" }, outcome.said, " ",
+    outcome.undo && [h("code", short(outcome.before)), " ", h("button.plain", { onclick: singleClick(outcome.undo) }, "Undo")]);
+
+export const explainChange = (error) => explain(error) + (error.status ? "" : " The change will not be applied twice.");
+
+/** Fetches the value again, because the shown one may be shortened or outdated. */
+async function open(path, state, page) {
+    try {
+        const { value } = state.isDefault ? state : await get(path);
+        const choices = state.choices ?? (value?.type === BOOL_TYPE ? BOOLS : null);
+        const chosen = choices?.indexOf(choiceOf(choices, plainOf(value)));
+        if (value && value.text == null) outcome = { path, said: "This value cannot be edited here, because it is binary data of an unknown type." };
+        else editing = { path, state, was: value?.text ?? null, wrong: "", choices, chosen };
+    } catch (error) {
+        outcome = { path, said: explainChange(error) };
+    }
+    redraw(path, page);
+}
+
+export function show(label, page) {
+    const { path, state, was, wrong, choices } = editing;
+    const close = () => {
+        editing = null;
+        redraw(path, page);
+    };
+    const onsubmit = (event) => {
+        event.preventDefault();
+        submit(choices ? choices[editing.chosen].text : find(CONTROL).value, page);
+    };
+    const control = { "aria-label": `New value of ${label}`, "aria-describedby": "wrong" };
+    return h("div.state", { key: `${path} edited` },
+        h("span.soft", label),
+        h("span.small.soft", "current value: ", h("code", short(was))),
+        h("form", { onsubmit },
+            choices
+                ? choiceField(control)
+                : h("textarea", { ...control, rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false", onkeydown: saveOnEnter }),
+            h("p.small.need", { id: "wrong", role: "alert" }, say(wrong)),
+            h("div.row",
+                h("button.main", { onclick: singleClick() }, "Save"),
+                state.allows_none && !choices && h("button", { type: "button", onclick: singleClick(() => submit(null, page)) }, "Set to None"),
+                h("button", { type: "button", onclick: close }, "Cancel"),
+                h("small.soft", "The next message sees the new value.", !choices && " Shift+Enter starts a new line."))));
+}
+
+/** Nothing is selected if the stored value is none of the choices. The form then waits for a choice. */
+function choiceField(control) {
+    const onchange = (event) => { editing.chosen = event.target.selectedIndex; };
+    return h("div.fields", h("select", { ...control, required: true, value: editing.chosen, onchange },
+        editing.choices.map(({ label }, i) => h("option", { value: i }, label))));
+}
+
+/** Enter saves a text of one line. In a longer text, it starts a new line. */
+function saveOnEnter(event) {
+    const { key, shiftKey, isComposing, repeat, target } = event;
+    if (key !== "Enter" || shiftKey || isComposing || target.value.includes("\n")) return;
+    event.preventDefault();
+    // The key may still be down from opening the editor.
+    if (!repeat) target.form.requestSubmit();
+}
+
+async function submit(text, page) {
+    const edit = editing;
+    if (edit.isSaving) return;
+    edit.isSaving = true;
+    try {
+        await save(edit, text, edit.overwrites ? null : edit.was, page);
+        if (editing === edit) editing = null;
+    } catch (error) {
+        edit.wrong = explainChange(error);
+        if (error.status === 409) {
+            edit.was = error.answer.now?.text ?? null;
+            edit.overwrites = true;
+            edit.wrong = "The value changed while you were editing. Check the current value above, then save again to overwrite it.";
+        }
+    }
+    edit.isSaving = false;
+    redraw(edit.path, page);
+}
+
+async function undo(edit, before, now, page) {
+    try {
+        await save(edit, before, now, page);
+    } catch (error) {
+        outcome = { path: edit.path, said: explainChange(error) };
+    }
+    redraw(edit.path, page);
+}
+
+/** Sets the state, unless it no longer has the value `expected`. With null, it overwrites any value. */
+async function save(edit, text, expected, page) {
+    const { path, state } = edit;
+    const { was, now, warning } = await change("PUT", path, { text, was: expected });
+    const said = warning ? `Changed, but ${warning}.` : "Changed.";
+    // A field that was not stored had its default.
+    const before = (was ?? state.default)?.text ?? null;
+    const canUndo = before != null || state.allows_none;
+    outcome = canUndo ? { path, said: `${said} Before:`, before, undo: () => undo(edit, before, now?.text, page) } : { path, said };
+    lastChange.close();
+    await page.ask();
+}
+
+/** Moves the focus to the editor, or else to the button that opens it. */
+function redraw(path, page) {
+    page.draw();
+    find(isOpen(path) ? CONTROL : `[data-path="${CSS.escape(path)}"]`)?.focus();
+}
+
+function short(text) {
+    if (text == null) return "None";
+    return text.length <= TEXT_SHOWN_MAX ? text : `${text.slice(0, TEXT_SHOWN_MAX)}…`;
+}

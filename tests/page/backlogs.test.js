@@ -1,0 +1,106 @@
+// Promise: the page shows waiting results, dead letters and retained values, and what a retry or a drop has done.
+// The tests run the classes of estate/app.py on a real node, and Chromium.
+"use strict";
+
+const assert = require("assert/strict");
+const { execFileSync, execSync } = require("child_process");
+const fs = require("fs");
+const { estate, inspect, promise, until } = require("./estate");
+
+const numbered = (prefix, count) => Array.from({ length: count }, (_, i) => `${prefix}${i + 1}`);
+const hasLetters = (count) => until(async () => (await estate.read("now")).dead_letters_count === count);
+
+/** Starts with no other dead letters than those of these badges at the gate `id`. */
+async function failAtGate(id, badges) {
+    if ((await estate.read("now")).dead_letters_count > 0) estate.run(["dlq", "drop", "--type", "estate/gate", "--yes"]);
+    estate.publish(`gate/${id}`, ...badges);
+    await hasLetters(badges.length);
+}
+
+promise("a backlog of results is shown, also right after a restart", async ({ page, open, sees }) => {
+    fs.writeFileSync(estate.lock, "");
+    estate.publish("meter/a", ...numbered("", 300));
+    await until(async () => Number(await estate.stored("meter/a/litres")) === 300);
+    await open();
+    await sees("300 results for estate/write");
+    await sees(/the oldest for at least \d+\s(second|minute)/);
+    await inspect(page, "backlog");
+
+    await estate.stop("SIGKILL");
+    await estate.start();
+    const now = await estate.read("now");
+    assert.notEqual(now.headline, "All is well");
+    assert.equal(now.try, null);
+    await open();
+    await sees("300 results for estate/write");
+
+    fs.rmSync(estate.lock);
+    await sees("No messages, results or timers are waiting");
+});
+
+promise("a retry that fails for another reason says so", async ({ open, sees, button }) => {
+    await failAtGate("east", ["ada"]);
+    estate.run(["state", "set", "estate/gate", "east", "fault", "no power"]);
+    await open("letters");
+    await button("Send again").click();
+    await sees("Failed again: Reject: no power.");
+});
+
+promise("the list of dead letters has the newest with their topics, and follows new ones", async ({ page, open, button }) => {
+    await failAtGate("west", numbered("badge-", 130));
+    await open("letters");
+    await button("Show the newest 100").click();
+    await page.mouse.move(0, 0);
+    const values = page.locator(".letters[tabindex] code");
+    await values.first().waitFor();
+    assert.deepEqual(await values.allTextContents(), numbered("badge-", 130).slice(30).reverse());
+
+    estate.publish("gate/south", "late");
+    await page.locator(".letters tr:first-child", { hasText: /late.*gate\/south/ }).waitFor();
+    await inspect(page, "letters");
+});
+
+promise("a double click drops one dead letter", async ({ page, open, sees, button }) => {
+    await failAtGate("north", numbered("badge-", 5));
+    await open("letters");
+    await button("Show all 5").click();
+    // The first drop puts its report above the list, so that the next one moves no row but the later ones.
+    await button("Drop").first().click();
+    await sees("4 dead letters");
+
+    await button("Drop").first().hover();
+    await page.locator(".letters button:enabled").first().waitFor();
+    for (const clickCount of [1, 2]) {
+        await page.mouse.down({ clickCount });
+        await page.mouse.up({ clickCount });
+        await until(async () => await page.locator(".letters tr").count() <= 3);
+        await page.locator(".letters button:enabled").first().waitFor();
+    }
+
+    // A later change is handled after any that the second click has sent.
+    await button("Send again").first().click();
+    await sees("Failed again");
+    await hasLetters(3);
+});
+
+promise("the advice for a bad payload fits classes, and its commands work when pasted", async ({ page, open, sees }) => {
+    estate.publish("van/a", "north");
+    await open("letters");
+    await sees("another format than the application expects");
+    assert.doesNotMatch(await page.locator("main").textContent(), /module\.yaml/);
+
+    const { needs } = await estate.read("now");
+    const need = needs.find(({ text }) => text.startsWith("1 dead letter of "));
+    for (const command of [need.command, await page.locator("footer code").textContent()]) {
+        assert.match(execSync(command, { encoding: "utf8" }), /van\/a/);
+    }
+});
+
+promise("a long retained value can be read whole", async ({ page, open }) => {
+    const value = numbered("word-", 500).join(" ");
+    execFileSync("mosquitto_pub", [...estate.client, "-r", "-t", "notes/long", "-m", value]);
+    await open("retained");
+    await page.getByRole("link", { name: "Show the whole value" }).click();
+    assert.equal(await page.locator("pre.lines").textContent(), value);
+    await inspect(page, "retained");
+});
