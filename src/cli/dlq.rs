@@ -159,7 +159,8 @@ fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit
         }
     }
     if count > 0 {
-        print(&format!("set aside: {count}; `fogfun dlq list --type {function_type}` shows them"));
+        let list = with_data(&format!("fogfun dlq list --type {}", shell_quoted(function_type)), data);
+        print(&format!("new dead letters: {count}; `{list}` shows them"));
     } else if outcome.is_ok() {
         let text = format!(
             "not found: no waiting message of {function_type} is known to cause a failure. If the endpoint \
@@ -178,8 +179,8 @@ pub(super) fn remedy_for_failures(data: &Path, function_type: &str) -> String {
     let retry = with_data(&format!("fogfun dlq retry --type {name} --yes"), data);
     format!(
         "If a wrong field is the cause, correct it. The waiting messages then run in their order: {set}\n\
-         Or set them aside as dead letters: {add}\n\
-         Then try again within {SET_ASIDE_MINUTES} minutes, which also sets aside those that have come \
+         Or make dead letters of them: {add}\n\
+         Then try again within {SET_ASIDE_MINUTES} minutes, which does the same with those that have come \
          meanwhile.\n\
          When the cause is fixed, send them again, unless they would overwrite newer values: {retry}"
     )
@@ -190,7 +191,8 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         let text = format!("not found: no result of `{egress}` is failing");
         return Err(Failure(Exit::NotFound, text));
     }
-    print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
+    let list = with_data(&format!("fogfun dlq list --id {}", shell_quoted(egress)), data);
+    print(&format!("new dead letters: 1; `{list}` shows it"));
     if delivers_to_function(data, egress) {
         print("The function may have stored this result, so `fogfun dlq retry` keeps its key.");
         print("If a call still hangs, later results wait until it returns or the node restarts.");

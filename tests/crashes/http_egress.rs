@@ -215,7 +215,7 @@ fn the_operator_sets_a_failing_result_aside_and_the_list_names_its_sender() {
     counting.send("a", "poison");
     counting.send("a", "good");
     wait_until("the result is repeated", WAIT_MAX, || server.requests().len() >= 2);
-    assert!(add().starts_with("set aside: 1"));
+    assert!(add().starts_with("new dead letters: 1"));
     wait_until("the next result leaves", WAIT_MAX, || server.requests().iter().any(|it| it.body == "2 good"));
     let list = counting.output(&["dlq", "list"]);
     assert!(list.contains("(from counting/count/a)"), "{list}");

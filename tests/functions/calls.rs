@@ -223,7 +223,7 @@ fn an_import_behind_failing_readings_names_the_error_and_a_remedy_that_loses_non
         assert!(text.contains("the pump is dry") && text.contains("fogfun dlq add plant/pump"), "{text}");
         assert!(text.contains("fogfun state set plant/pump ID FIELD VALUE"), "{text}");
 
-        expect(node, "dlq add plant/pump", 0, "set aside");
+        expect(node, "dlq add plant/pump", 0, "new dead letters");
         send_doses(10);
         expect(node, &import, 0, "imported: 1 row");
         expect(node, "dlq retry --type plant/pump --yes", 0, "sent again");
