@@ -39,7 +39,7 @@ from .._values.zones import Zone, in_zone, local_time
 from . import _rules
 from ._asked import answer_question, take_question, with_whole_ticket
 from ._clock import Address, Clock
-from ._effects import Effects, TickEffects, UnreadFollowUps, extend
+from ._effects import Effects, extend
 from ._module import Module, in_zone_of
 from ._repeats import SeenMessageIds
 from ._routing import Incoming, Published, published, route
@@ -83,7 +83,6 @@ class Harness:
         self._waiting: List[Tuple[Message, Address]] = []
         # Only these addresses can have a closed window in `_waiting`.
         self._with_windows: Set[Address] = set()
-        self._unread = UnreadFollowUps()
         self._delivery_numbers = itertools.count(1)
         self._serve(functions)
 
@@ -161,8 +160,7 @@ class Harness:
     def _with_consequences(self, total: Effects) -> Effects:
         """A node takes a backlog faster than it calls functions, so their messages wait behind its records."""
         if not self._is_catching_up:
-            self._unread = UnreadFollowUps()
-            extend(total, self._deliver_waiting())
+            extend(total, self.deliver())
         return total
 
     def request(self, path: str, body: Any = None) -> Effects:
@@ -284,31 +282,22 @@ class Harness:
 
         `time` is when the tick was due, by default the time of the harness's clock. `to` is a type and an id
         that get the tick instead; without a module it is required. The messages that follow are delivered.
-        Unless the test reads their effects from the result, the next `deliver` or `advance` returns them too.
         """
         if not self._module and not to:
             raise ValueError("without module.yaml the harness knows no schedule: pass `to=(type, id)`")
         time = time or self.now.astimezone(timezone.utc)
-        total = TickEffects()
+        total = Effects()
         for schedule in self._module.schedules(name) if self._module else [None]:
             due = in_zone_of(schedule, time) if schedule else time.astimezone(time.tzinfo)
             addresses = [to] if to else self._reached_by(schedule)
             extend(total, self._send_tick(name, time_text(due), missed, addresses, is_directed=bool(to)))
-        if not self._is_catching_up:
-            total.add_follow_ups(self._deliver_waiting(), self._unread)
-        return total
+        return self._with_consequences(total)
 
     def deliver(self) -> Effects:
         """Delivers the messages that functions have sent each other, and those that follow from them.
 
-        Returns what the functions have sent meanwhile, after the unread effects of what `tick` delivered.
+        Returns what the functions have sent meanwhile.
         """
-        total = self._unread.repeat()
-        self._unread = UnreadFollowUps()
-        extend(total, self._deliver_waiting())
-        return total
-
-    def _deliver_waiting(self) -> Effects:
         total = Effects()
         for _ in range(_HOPS_MAX):
             if not self._waiting:
