@@ -63,14 +63,12 @@ def _print_wiring(file: str) -> NoReturn:
     from ._application.wiring import wiring
     from ._checks.review import REVIEW_VARIABLE, review
 
-    # An older node asks no question.
     question = os.environ.pop(REVIEW_VARIABLE, None)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as documents:
         # What the application prints must not become a part of the documents.
         os.dup2(2, 1)
         app = _load(file)
-        has_sources = "sources" in json.loads(question or "{}")
-        documents.write(wiring(app, file, has_exact_numbers=question is not None, has_sources=has_sources))
+        documents.write(wiring(app, file))
         if question is not None:
             documents.write(review(app))
     _exit(0)

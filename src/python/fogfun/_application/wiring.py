@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import re
-from functools import partial
 from typing import Any, Callable, Iterator, List, Mapping, Tuple
 
 from .._classes.declarations import Place
@@ -23,13 +22,10 @@ from .app import App, classes_of, settings_of
 _Entries = List[Tuple[Any, Place]]
 
 
-def wiring(app: App, file: str, *, has_exact_numbers: bool = True, has_sources: bool = False) -> str:
-    """`file` is the name by which the node starts the program.
-
-    An older node has no exact numbers, and does not know the `source` of an egress.
-    """
-    egresses = _egresses(app, _sources(app) if has_sources else {})
-    return "---\n".join([*_settings(app, file), *_ingresses(app, has_exact_numbers), *egresses])
+def wiring(app: App, file: str) -> str:
+    """`file` is the name by which the node starts the program."""
+    egresses = _egresses(app, _sources(app))
+    return "---\n".join([*_settings(app, file), *_ingresses(app), *egresses])
 
 
 def _settings(app: App, file: str) -> Iterator[str]:
@@ -43,12 +39,12 @@ def _settings(app: App, file: str) -> Iterator[str]:
         yield _document("fogfun.time.v1/settings", {"timeZone": settings.zone}, settings.place)
 
 
-def _ingresses(app: App, has_exact_numbers: bool) -> Iterator[str]:
+def _ingresses(app: App) -> Iterator[str]:
     settings = settings_of(app)
     place = settings.place
     _entries(app, "message", _check_message)
-    yield from _mqtt_ingresses(app, _entries(app, "topic", partial(_topic, has_exact_numbers)))
-    if topics := _entries(app, "kafka", partial(_kafka_topic, has_exact_numbers)):
+    yield from _mqtt_ingresses(app, _entries(app, "topic", _topic))
+    if topics := _entries(app, "kafka", _kafka_topic):
         kafka = {"id": f"{app.name}/kafka", "address": "${KAFKA:-localhost:9092}"}
         yield _document("io.statefun.kafka.v1/ingress", kafka, place) + _list("topics", _merged(topics))
     if schedules := _entries(app, "schedule", _schedule):
@@ -122,7 +118,7 @@ def _entries(app: App, kind: Kind, entry: Callable[[Members, Method, Mark], Any]
     return entries
 
 
-def _topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark) -> dict[str, Any]:
+def _topic(members: Members, method: Method, mark: Mark) -> dict[str, Any]:
     id = mark.keys["id"] or _default_id(members, placeholders(mark.keys["topic"]))
     format = "json" if "{/" in id else method.reader.format
     if mark.keys.get("messageId"):
@@ -131,12 +127,12 @@ def _topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark
     if format == "number" and method.reader.takes_none:
         # As a number, `null` would not reach the method.
         format = "text"
-    decoding = _decoding(format, is_exact=has_exact_numbers and method.reader.takes_int)
+    decoding = _decoding(format, is_exact=method.reader.takes_int)
     return {**mark.keys, "id": id, **decoding, "targets": [members.typename], "method": method.name}
 
 
-def _kafka_topic(has_exact_numbers: bool, members: Members, method: Method, mark: Mark) -> dict[str, Any]:
-    decoding = _decoding(method.reader.format, is_exact=has_exact_numbers and method.reader.takes_int)
+def _kafka_topic(members: Members, method: Method, mark: Mark) -> dict[str, Any]:
+    decoding = _decoding(method.reader.format, is_exact=method.reader.takes_int)
     return {**mark.keys, **decoding, "targets": [members.typename]}
 
 

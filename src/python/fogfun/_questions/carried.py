@@ -9,7 +9,7 @@ the continuation from the asker's timer.
     short ticket   SERIES-NUMBER.0
     series         its `name`, the `count` of its questions, and in `open` one bit for each, in hexadecimal
 
-The series are the arguments of the open question `carried`, which earlier versions keep unchanged.
+The series are the arguments of the open question `carried`.
 
 Invariants:
 - Only the call that clears a question's bit continues it.

@@ -461,7 +461,7 @@ class Windows(ValueSpec):
     def _store(self, context: CallContext, state: _State) -> None:
         stored = dict(vars(state))
         if not state.recent:
-            # Version 0b7a19d, which another board may run, fails on a key that it does not know.
+            # Most windows are not weighted, and their state is smaller without this key.
             del stored["recent"]
         setattr(context.storage, self.name, stored)
 

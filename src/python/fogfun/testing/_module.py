@@ -139,7 +139,7 @@ def read_zone(described: Any) -> Zone | None:
 
 def in_zone_of(schedule: Any, time: datetime) -> datetime:
     """Converts a time to the zone of a schedule. A naive time is meant in that zone."""
-    # An earlier version of the command names only the file.
+    # The command names only the file if it has no built-in rules for the zone.
     name = (schedule["zoneFile"] or "").partition("/zoneinfo/")[2]
     zone = read_zone(schedule.get("timeZone")) or (Zone(name, b"") if name else None)
     try:

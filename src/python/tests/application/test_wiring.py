@@ -106,7 +106,7 @@ class Mqtt(unittest.TestCase):
         [egress] = documents("egress", MQTT, ('Output("out/{id}", str)', light), more=lamp)
         self.assertEqual(egress[0], "kind: fogfun.mqtt.v1/egress  # support.py:5")
 
-    def test_only_a_node_that_asks_learns_which_egresses_are_of_fields(self) -> None:
+    def test_the_node_learns_which_egresses_are_of_fields(self) -> None:
         more = """class Lamp(Function, app=app):
     level: int = Field(0, publish="level/{id}")
     text: str = Field("", publish="text/{id}")
@@ -115,8 +115,7 @@ class Mqtt(unittest.TestCase):
     hook = Output("http://localhost/hook", str)
 """
         app = load(METER + more, MQTT)
-        self.assertNotIn("source", wiring(app, "app.py"))
-        text = wiring(app, "app.py", has_sources=True)
+        text = wiring(app, "app.py")
         sources = dict(re.findall(r"id: home/(.*)\n(?:  .*\n)*  source: (.*)", text))
         outputs = dict.fromkeys(["out.id", "text.id", "lamp.room"], "output")
         self.assertEqual(sources, {"level.id": "field", **outputs})
@@ -129,11 +128,6 @@ class Payloads(unittest.TestCase):
             harness = Harness(load(METER, decorator, WHOLE_NUMBER))
             effects = harness.publish(topic, "9007199254740993", key="x")
             self.assertEqual(effects.published, [("out/x", "9007199254740993")])
-
-    def test_an_older_node_is_not_asked_for_exact_numbers(self) -> None:
-        for decorator in [MQTT, KAFKA]:
-            text = wiring(load(METER, decorator, WHOLE_NUMBER), "app.py", has_exact_numbers=False)
-            self.assertIn("format: number, targets:", text)
 
     def test_a_raw_payload_has_the_type_of_bytes(self) -> None:
         [ingress] = documents("ingress", MQTT, ("float = 0):", "bytes):"))

@@ -97,8 +97,8 @@ class Ticks(unittest.TestCase):
 class Qos(unittest.TestCase):
     def test_it_applies_to_both_topics_of_a_field_and_changes_nothing_else(self) -> None:
         field = 'limit: int = Field(0, publish="limit/{id}", settable=True%s)'
-        before = wiring(meter(field % ""), "app.py", has_sources=True)
-        after = wiring(meter(field % ", qos=1"), "app.py", has_sources=True)
+        before = wiring(meter(field % ""), "app.py")
+        after = wiring(meter(field % ", qos=1"), "app.py")
 
         self.assertRegex(after, r"limit/{id}/set.* qos: 1,")
         self.assertRegex(after, r"id: home/limit.id\n.*\n  qos: 1\n")
