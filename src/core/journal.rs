@@ -77,6 +77,9 @@ pub struct RecordedCall {
     /// one.
     #[n(9)]
     pub unread: Option<String>,
+    /// Set if the call had one message, and that message is known to be a dead letter that was retried.
+    #[n(10)]
+    pub is_retry: Option<bool>,
 }
 
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
@@ -306,6 +309,7 @@ impl RecordedCall {
             skipped: None,
             refusal: Some(refusal),
             unread: None,
+            is_retry: None,
         }
     }
 

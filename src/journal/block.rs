@@ -120,6 +120,13 @@ impl Block {
         self.decode().unwrap_or_else(|| vec![self.lost()])
     }
 
+    /// Decodes the block's entries, in the order of their runtime times.
+    pub(super) fn sorted_entries(&self) -> Vec<JournalEntry> {
+        let mut entries = self.entries();
+        entries.sort_by_key(|entry| entry.runtime_us);
+        entries
+    }
+
     /// Decodes a block that is not compressed, one entry at a time. A damaged remainder is returned as a gap.
     ///
     /// One long epoch can put a worker's whole burst into a block, and decoded entries take several times

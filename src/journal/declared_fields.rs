@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::objects::{Choice, Declarations, Field};
+use fogfun_core::admin::objects::{Choice, Declarations, Field, Kind};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::value::UnknownFields;
 use fogfun_disk::files::read_small_text;
@@ -15,8 +15,9 @@ pub(super) struct DeclaredFields(Vec<DeclaredField>);
 
 pub(super) struct DeclaredField {
     function_type: String,
-    state: String,
+    pub(super) state: String,
     pub(super) name: String,
+    pub(super) kind: Kind,
     /// The value while the field is not stored, unless that is `None`.
     pub(super) default: Option<StateValue>,
     /// Empty unless the field is a bool, an enum or a `Literal`.
@@ -36,6 +37,7 @@ impl DeclaredFields {
                     function_type: function_type.clone(),
                     state: field.state.clone(),
                     name: field.name.clone(),
+                    kind: field.kind.clone(),
                     default: default_of(field),
                     choices: declared.choices(function_type, field).unwrap_or_default(),
                 });
@@ -45,10 +47,13 @@ impl DeclaredFields {
     }
 
     pub(super) fn find(&self, function_type: &str, state: &str) -> Option<&DeclaredField> {
-        let first = self.0.partition_point(|declared| declared.function_type.as_str() < function_type);
-        let mut of_type =
-            self.0[first..].iter().take_while(|declared| declared.function_type == function_type);
-        of_type.find(|declared| declared.state == state)
+        self.of_type(function_type).iter().find(|declared| declared.state == state)
+    }
+
+    pub(super) fn of_type(&self, function_type: &str) -> &[DeclaredField] {
+        let rest =
+            &self.0[self.0.partition_point(|declared| declared.function_type.as_str() < function_type)..];
+        &rest[..rest.partition_point(|declared| declared.function_type == function_type)]
     }
 }
 

@@ -17,7 +17,10 @@ fogfun_core::tiny_limits_in_tests!();
 
 mod block;
 mod budget;
+mod causes;
 mod changes;
+mod chart_line;
+mod charts;
 mod clock;
 mod declared_fields;
 pub mod excerpt;
@@ -27,9 +30,7 @@ mod files;
 mod gaps;
 pub mod recording;
 mod search;
-mod series;
 mod shown_call;
-mod steps;
 mod timeline;
 mod writer;
 

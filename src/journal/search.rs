@@ -1,33 +1,26 @@
 //! Answers `why`: reads the journal backwards, collects the matching calls, and follows them to their causes.
 
-use std::collections::VecDeque;
 use std::path::Path;
 
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
-use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::journal::{
-    JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedEffect, RecordedOutcome, SentMessage,
-};
-use fogfun_core::state::key::CONNECTOR_TYPE;
-use fogfun_core::value::{Address, TypedValue};
+use fogfun_core::journal::{JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedOutcome};
+use fogfun_core::value::Address;
 
 use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
+use super::causes::{CauseSearch, sending_function};
 use super::changes::changes_state;
+use super::charts::ChartBuilder;
 use super::declared_fields::DeclaredFields;
 use super::expiries::ExpirySearch;
 use super::files::JournalFile;
 use super::gaps::GapCollector;
-use super::series::ChartBuilder;
-use super::shown_call::{CallFormatter, has_text, searched};
-use super::steps::StepsBuilder;
+use super::shown_call::{CallFormatter, has_text, is_named, searched};
 use super::timeline::{ContinuousSection, IN_MEMORY, QueriedTimeRanges, SectionIndex};
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
 /// loop needs to encode the reply.
 const CALLS_MAX: u32 = 1_000;
 const VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// The longest chain of causes for one call. A timer that sets itself again would make the chain endless.
-const CAUSES_MAX: usize = 8;
 
 pub(super) struct Search {
     /// The type that was asked for, and its former names. Empty for all types.
@@ -38,31 +31,18 @@ pub(super) struct Search {
     now_unix_ms: u64,
     found: IdCalls,
     shown: CallFormatter,
-    chart: Option<ChartBuilder>,
-    steps: Option<StepsBuilder>,
+    charts: Option<ChartBuilder>,
     gaps: GapCollector,
     /// The expired states. Only a search for a single address collects them.
     expiries: Option<ExpirySearch>,
     /// The time, on the node's monotonic clock, of the call at which the reply's list has ended.
     left_out_ms: Option<u64>,
-    /// The messages whose sending call the search is still looking for, the newest first.
-    clues: Vec<UntracedMessage>,
+    causes: CauseSearch,
     /// The header and the wanted times of the block that was read last. The search reads backwards, so that
     /// block is later than the current one.
     later: Option<(BlockHeader, QueriedTimeRanges)>,
     /// Whether the search, which reads backwards, has reached the period that was asked for.
     has_reached_span: bool,
-}
-
-/// A message for which the search has not yet found the call that sent it.
-struct UntracedMessage {
-    sender: Address,
-    target: Address,
-    value: TypedValue,
-    handled_ms: u64,
-    is_timer: bool,
-    /// The positions of the found calls that this message caused, directly or through other calls.
-    calls: Vec<usize>,
 }
 
 impl Search {
@@ -75,7 +55,6 @@ impl Search {
     ) -> Self {
         query.text = query.text.as_deref().map(searched);
         let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(now_unix_ms);
-        let span_ms = until_ms.saturating_sub(query.since_unix_ms.unwrap_or(until_ms));
         // A query for a single call is a poll for new calls. It does not look for expired states, because
         // that would require reading back to the id's previous call.
         let is_poll = query.calls_max == Some(1) && query.last_change_of.is_none();
@@ -85,8 +64,7 @@ impl Search {
             .min(query.until_runtime_ms.unwrap_or(u64::MAX));
         let has_charts = query.has_series && id.is_some();
         Self {
-            chart: has_charts.then(|| ChartBuilder::new(span_ms)),
-            steps: has_charts.then(|| StepsBuilder::new(span_ms, until_runtime_ms)),
+            charts: has_charts.then(|| ChartBuilder::new(until_runtime_ms)),
             shown: CallFormatter { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
                 .then(|| ExpirySearch::new(found.now_ms)),
@@ -98,7 +76,7 @@ impl Search {
             found,
             gaps: GapCollector::default(),
             left_out_ms: None,
-            clues: Vec::new(),
+            causes: CauseSearch::default(),
             later: None,
             has_reached_span: false,
         }
@@ -116,7 +94,7 @@ impl Search {
 
     /// Reads the fields that the application in the data directory `data` declares, if the query needs them.
     pub(super) fn with_declared_fields(mut self, data: &Path) -> Self {
-        if self.query.text.is_some() || self.query.last_change_of.is_some() || self.steps.is_some() {
+        if self.query.text.is_some() || self.query.last_change_of.is_some() || self.charts.is_some() {
             self.declared_fields = DeclaredFields::read(data);
         }
         self
@@ -157,6 +135,7 @@ impl Search {
 
         let sections = |file| has_span.then(|| timeline.sections_in(file));
         self.read_file(&in_memory, sections(IN_MEMORY));
+        let mut unread_file = None;
         for file in files.iter().rev() {
             if is_abandoned() || !(self.wants_calls() || self.looks_back()) {
                 break;
@@ -164,8 +143,16 @@ impl Search {
             match sections(file.number) {
                 Some(sections) if !self.looks_back() && sections.iter().all(|it| it.overlap().is_none()) => {
                     sections.iter().rev().for_each(|it| self.pass(it.first, it.last, &it.wanted));
+                    self.causes.reset();
+                    unread_file = Some(file);
                 }
-                sections => self.read_file(&file.blocks(), sections),
+                sections => {
+                    // The search for causes may need the calls that follow the queried period.
+                    if let Some(later) = unread_file.take() {
+                        later.blocks().iter().rev().for_each(|block| self.causes.skip(block));
+                    }
+                    self.read_file(&file.blocks(), sections);
+                }
             }
         }
 
@@ -180,13 +167,15 @@ impl Search {
     }
 
     fn finish(self, since_unix_ms: Option<u64>) -> IdCalls {
-        let Self { mut found, mut shown, chart, id, query, gaps, expiries, left_out_ms, now_unix_ms, .. } =
-            self;
+        let Self {
+            mut found, mut shown, charts, id, query, gaps, expiries, left_out_ms, now_unix_ms, ..
+        } = self;
         found.since_unix_ms = since_unix_ms;
         found.since_ms =
             since_unix_ms.map(|since| found.now_ms.saturating_sub(now_unix_ms.saturating_sub(since)));
-        found.series = chart.map(ChartBuilder::finish).unwrap_or_default();
-        found.steps = self.steps.map(StepsBuilder::finish).unwrap_or_default();
+        if let Some(charts) = charts {
+            charts.finish(&mut found);
+        }
         found.gaps = gaps.found;
         let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
         for expiry in expiries.map(|it| it.found).unwrap_or_default() {
@@ -208,12 +197,12 @@ impl Search {
     }
 
     fn wants_calls(&self) -> bool {
-        !self.found.has_more || self.chart.is_some() && self.query.since_unix_ms.is_some()
+        !self.found.has_more || self.charts.is_some() && self.query.since_unix_ms.is_some()
     }
 
     /// Whether the search must read entries older than the wanted calls, to find causes or expiries.
     fn looks_back(&self) -> bool {
-        !self.clues.is_empty() || self.looks_for_expiries()
+        self.causes.is_open() || self.looks_for_expiries()
     }
 
     fn looks_for_expiries(&self) -> bool {
@@ -241,6 +230,7 @@ impl Search {
             self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
         }
         if let Some(JournalEntry { unix_ms, event: JournalEvent::Gap(gap), .. }) = last.gap_before(&later) {
+            self.causes.reset();
             self.take_gap(unix_ms, &gap, if is_in_span { &QueriedTimeRanges::ALL } else { wanted });
         }
     }
@@ -252,38 +242,51 @@ impl Search {
         let may_match = (is_in_span || self.looks_for_expiries())
             && self.id.as_ref().is_none_or(|id| block.may_have(id))
             && self.asks_for_type(|name| block.may_have(name));
-        if !may_match && !self.clues.iter().any(|clue| block.may_have(clue.sender.id())) {
-            return;
+        let may_have_cause = self.causes.needs(block);
+        if !may_match && !may_have_cause {
+            return self.causes.skip(block);
         }
-        let mut entries = VecDeque::new();
-        for entry in block.entries() {
-            entry.sort_into(&mut entries);
-        }
+
+        // Whether a call is listed must not matter here, or its cause would depend on the search's text.
+        let entries = block.sorted_entries();
+        let needs_causes = !self.found.has_more && entries.iter().any(|entry| self.has_cause(entry));
+
         // If a call's time is far from that of its block, the wall clock was set between the call and its
         // commit.
         let BlockHeader { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
-        for entry in entries.iter().rev() {
+        let mut listed = vec![None; entries.len()];
+        for (index, entry) in entries.iter().enumerate().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
-            self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
+            listed[index] = self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
+            if let Some(position) = listed[index] {
+                self.found.calls[position].rank = rank(entry, &entries[index + 1..]);
+            }
+        }
+
+        if may_have_cause || needs_causes {
+            self.add_causes(&entries, &listed);
+        } else {
+            self.causes.skip(block);
         }
     }
 
-    fn take(&mut self, entry: &JournalEntry, wanted: &QueriedTimeRanges) {
-        match &entry.event {
-            // Skip the entry for a message that became a dead letter, because the failed attempt before it
-            // shows the reason.
-            JournalEvent::Baseline(_)
-            | JournalEvent::Call(RecordedCall { outcome: RecordedOutcome::GivenUp(_), .. }) => {}
-            JournalEvent::Call(call) => {
-                let mut calls = self.resolve_clues(entry, call);
-                if wanted.contains(entry.unix_ms) {
-                    calls.extend(self.add_if_wanted(entry, call));
-                }
-                self.add_clue(entry, call, calls);
-            }
-            JournalEvent::Gap(gap) => self.take_gap(entry.unix_ms, gap, wanted),
+    /// Returns the position of the entry's call in the results, if it is listed.
+    fn take(&mut self, entry: &JournalEntry, wanted: &QueriedTimeRanges) -> Option<usize> {
+        let mut position = None;
+        if let JournalEvent::Gap(gap) = &entry.event {
+            self.take_gap(entry.unix_ms, gap, wanted);
+        } else if let JournalEvent::Baseline(baseline) = &entry.event
+            && self.is_asked(&baseline.address)
+            && let Some(charts) = &mut self.charts
+        {
+            charts.add_baseline(entry, baseline);
+        } else if let Some(call) = shown_call(entry)
+            && wanted.contains(entry.unix_ms)
+        {
+            position = self.add_if_wanted(entry, call);
         }
+
         if self.looks_for_expiries()
             && entry.address().is_some_and(|address| self.is_asked(address))
             && let Some(expiries) = &mut self.expiries
@@ -291,13 +294,11 @@ impl Search {
             let is_before_span = self.query.since_unix_ms.is_some_and(|since| entry.unix_ms < since);
             expiries.take(entry, self.found.has_more || is_before_span && !wanted.contains(entry.unix_ms));
         }
+        position
     }
 
     fn take_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, wanted: &QueriedTimeRanges) {
         let busy = gap.busy.as_ref().map(|busy| &busy.address);
-        // Stop looking for causes that may lie in the gap, or an earlier call would be mistaken for the
-        // cause.
-        self.clues.retain(|clue| busy.is_some_and(|address| *address != clue.sender));
         if busy.is_some_and(|address| !self.is_asked(address)) {
             return;
         }
@@ -311,8 +312,8 @@ impl Search {
         if let Some(expiries) = &mut self.expiries {
             expiries.on_gap();
         }
-        if let Some(steps) = &mut self.steps {
-            steps.on_gap();
+        if let Some(charts) = &mut self.charts {
+            charts.add_gap(from_unix_ms, gap);
         }
     }
 
@@ -333,12 +334,8 @@ impl Search {
         if !(self.wants_calls() && is_early_enough && self.is_asked(&call.address)) {
             return None;
         }
-        if let Some(chart) = &mut self.chart {
-            chart.add(entry.unix_ms, call);
-        }
-        if let Some(steps) = &mut self.steps {
-            let function_type = present_type(&self.function_types);
-            steps.add(entry, call, &|state| self.declared_fields.find(function_type, state));
+        if let Some(charts) = &mut self.charts {
+            charts.add(entry, call, self.declared_fields.of_type(present_type(&self.function_types)));
         }
         if self.found.has_more || !self.matches(call) {
             return None;
@@ -362,8 +359,11 @@ impl Search {
             let declared = self.declared_fields.find(present_type(&self.function_types), name);
             changes_state(call, name, declared.and_then(|declared| declared.default.as_ref()))
         };
+        let is_found = |text: &String| {
+            has_text(call, text, &self.declared_fields) || self.id.is_none() && is_named(&call.address, text)
+        };
         self.query.last_change_of.as_ref().is_none_or(changes)
-            && self.query.text.as_ref().is_none_or(|text| has_text(call, text, &self.declared_fields))
+            && self.query.text.as_ref().is_none_or(is_found)
     }
 
     /// Lists no call, gap or expiry that is older than `entry`.
@@ -372,65 +372,47 @@ impl Search {
         self.left_out_ms = Some(entry.runtime_ms());
     }
 
-    /// If this call sent a message whose origin the search is looking for, lists it as a cause of the found
-    /// calls that the message led to. Returns the positions of those whose chain of causes may still grow.
-    fn resolve_clues(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Vec<usize> {
-        let mut following = Vec::new();
-        for effect in call.effects() {
-            if let RecordedEffect::Send(sent) = effect
-                && let Some(position) = self.clues.iter().position(|clue| clue.is(entry, call, sent))
-            {
-                following.extend(self.clues.remove(position).calls);
-            }
-        }
-        following.retain(|position| {
-            let causes = &mut self.found.calls[*position].causes;
-            if self.shown.bytes <= 2 * VALUE_BYTES_MAX {
-                causes.extend(self.shown.message(entry, call));
-            }
-            causes.len() < CAUSES_MAX
-        });
-        following
+    /// Whether the entry is a call that was asked for, and another call has sent its message.
+    fn has_cause(&self, entry: &JournalEntry) -> bool {
+        let JournalEvent::Call(call) = &entry.event else { return false };
+        self.is_asked(&call.address)
+            && call.messages.iter().any(|message| sending_function(message).is_some())
     }
 
-    fn add_clue(&mut self, entry: &JournalEntry, call: &RecordedCall, calls: Vec<usize>) {
-        let Some(message) = call.messages.last() else { return };
-        let is_function = |caller: &Address| ![REPLY_TYPE, CONNECTOR_TYPE].contains(caller.function_type());
-        let Some(sender) = message.caller.clone().filter(is_function) else { return };
-        if calls.is_empty() {
-            return;
+    /// Adds the calls of one block to the causes of the listed calls. `listed` has the position of each entry
+    /// in the results.
+    fn add_causes(&mut self, entries: &[JournalEntry], listed: &[Option<usize>]) {
+        self.causes.catch_up();
+        for (index, entry) in entries.iter().enumerate().rev() {
+            for position in self.causes.take(entry, listed[index]) {
+                if self.shown.bytes <= 2 * VALUE_BYTES_MAX
+                    && let Some(mut cause) =
+                        shown_call(entry).and_then(|call| self.shown.message(entry, call))
+                {
+                    cause.rank = rank(entry, &entries[index + 1..]);
+                    self.found.calls[position].causes.push(cause);
+                }
+            }
         }
-        // All attempts at a message have the same cause.
-        let is_same = |clue: &&mut UntracedMessage| {
-            clue.target == call.address && clue.sender == sender && clue.value == message.value
-        };
-        if matches!(call.outcome, RecordedOutcome::Failed(_))
-            && let Some(clue) = self.clues.iter_mut().rfind(is_same)
-        {
-            return clue.calls.extend(calls);
-        }
-        self.clues.push(UntracedMessage {
-            sender,
-            target: call.address.clone(),
-            value: message.value.clone(),
-            handled_ms: entry.runtime_ms(),
-            is_timer: call.is_timer,
-            calls,
-        });
     }
+}
+
+/// Returns the entry's call, unless it only notes that a message became a dead letter. The failed attempt
+/// before such an entry shows the reason.
+fn shown_call(entry: &JournalEntry) -> Option<&RecordedCall> {
+    match &entry.event {
+        JournalEvent::Call(call) if !matches!(call.outcome, RecordedOutcome::GivenUp(_)) => Some(call),
+        _ => None,
+    }
+}
+
+/// Counts the `later` calls that have the entry's address and millisecond.
+fn rank(entry: &JournalEntry, later: &[JournalEntry]) -> u64 {
+    let at_same_time = later.iter().take_while(|other| other.runtime_ms() == entry.runtime_ms());
+    at_same_time.filter_map(shown_call).filter(|other| Some(&other.address) == entry.address()).count() as u64
 }
 
 /// Returns the type that was asked for. Its fields also describe the calls under its former names.
 fn present_type(function_types: &[String]) -> &str {
     function_types.first().map_or("", String::as_str)
-}
-
-impl UntracedMessage {
-    fn is(&self, entry: &JournalEntry, call: &RecordedCall, sent: &SentMessage) -> bool {
-        self.sender == call.address
-            && self.target == sent.target
-            && self.value == sent.value
-            && (sent.delay_us.is_some() || !self.is_timer)
-            && sent.due_ms(entry.runtime_ms()) <= self.handled_ms
-    }
 }

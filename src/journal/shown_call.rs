@@ -15,7 +15,7 @@ use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::topic_records;
-use fogfun_core::value::{Builtin, TypedValue};
+use fogfun_core::value::{Address, Builtin, TypedValue};
 
 use super::changes::{is_change, is_same};
 use super::declared_fields::{DeclaredField, DeclaredFields};
@@ -183,6 +183,13 @@ pub(super) fn searched(text: &str) -> String {
     text.to_lowercase().replace([' ', '\n', '\r', '\t', '"'], "")
 }
 
+/// Whether `wanted`, which has been passed through [`searched`], is the address with or without its
+/// namespace.
+pub(super) fn is_named(address: &Address, wanted: &str) -> bool {
+    let whole = searched(&address.to_string());
+    whole == wanted || whole.split_once('/').is_some_and(|(_, short)| short == wanted)
+}
+
 /// Whether a line that `why` shows for the call contains `wanted`, which has been passed through
 /// [`searched`]. A change of a field also matches in the words of the page.
 pub(super) fn has_text(call: &RecordedCall, wanted: &str, declared_fields: &DeclaredFields) -> bool {
@@ -251,7 +258,7 @@ fn method_of(message: &Envelope) -> Option<&str> {
     message.headers.as_ref()?.text(METHOD)
 }
 
-pub(super) fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
+fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
     match Builtin::decode(typename, bytes) {
         Some(Ok(value)) => value.to_string().into(),
         _ if typename == CALL_TYPENAME => call_text(bytes).unwrap_or_default().into(),

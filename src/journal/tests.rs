@@ -1,4 +1,6 @@
+mod causes;
 mod changes;
+mod charts;
 mod clocks;
 
 use std::fs;
@@ -39,6 +41,7 @@ fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Reco
         skipped: None,
         refusal: None,
         unread: None,
+        is_retry: None,
     };
     let mut bytes = Vec::new();
     JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: JournalEvent::Call(call) }
@@ -208,29 +211,15 @@ fn a_call_is_followed_back_through_timers_and_messages_to_its_record() {
 }
 
 #[test]
-fn a_series_keeps_a_spike_among_thousands_of_values() {
-    let body = (0..3_000).flat_map(|second| {
-        let TypedValue { typename, value, .. } = TypedValue::from(if second == 1_234 { 65_535 } else { 7 });
-        let after = StateValue {
-            typename,
-            value: value.unwrap(),
-            expires_at_ms: None,
-            unknown_fields: UnknownFields::NONE,
-        };
-        let subkey = Some(Vec::new().into());
-        call(
-            second,
-            None,
-            "x",
-            "",
-            vec![RecordedEffect::State { name: "watts".into(), subkey, before: None, after: Some(after) }],
-        )
-    });
-    let span = CallQuery { since_unix_ms: Some(0), until_unix_ms: Some(3_000_000), ..CallQuery::default() };
-    let found = search(&stored(vec![body.collect()]), None, CallQuery { has_series: true, ..span });
-    let points = &found.series[0].points;
-    assert_eq!(points.len(), 201);
-    assert!(points.iter().any(|point| (point.unix_ms, point.number.as_str()) == (1_234_000, "65535")));
+fn the_calls_of_all_ids_are_searched_by_an_address_as_the_list_writes_it() {
+    let data = stored(["flat 12", "flat 120"].map(|id| call(0, None, id, "", Vec::new())).into());
+    let files = JournalDirectory::new(data.path()).list().unwrap();
+    for text in [" F/Flat 12 ", "a/f/flat 12"] {
+        let query = CallQuery { text: Some(text.into()), ..CallQuery::default() };
+        let search = Search::new(None, None, query, IdCalls::default(), 2000);
+        let found = search.run(Vec::new(), &files, &mut SectionIndex::default(), &|| false);
+        assert_eq!(found.calls.iter().map(|call| &call.id).collect::<Vec<_>>(), ["flat 12"]);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use fogfun_core::admin::objects::{Choice, Declarations};
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, ClientEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind,
-    IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
+    GapEntry, IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
 };
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_http::server::request::ErrorResponse;
@@ -200,16 +200,6 @@ fn client(entry: &ClientEntry) -> Value {
 }
 
 fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
-    let gaps = calls.gaps.iter().map(|gap| {
-        json!({
-            "from_ms": gap.from_unix_ms,
-            "to_ms": gap.until_unix_ms,
-            "until_ms": gap.until_unix_ms,
-            "cause": gap.cause,
-            "newer_calls": gap.newer_calls,
-            "is_clock_step": gap.is_clock_step,
-        })
-    });
     let expired = calls.expired.iter().map(|it| {
         let key = if it.subkey.is_empty() { Value::Null } else { key(&it.subkey) };
         json!({ "at_ms": it.unix_ms, "order": it.at_ms, "name": it.name, "key": key, "was": shown(&it.value) })
@@ -219,15 +209,30 @@ fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
         "since_ms": calls.since_unix_ms,
         "calls": calls.calls.iter().map(call).collect::<Vec<_>>(),
         "has_more": calls.has_more,
-        "gaps": gaps.collect::<Vec<_>>(),
+        "gaps": calls.gaps.iter().map(gap).collect::<Vec<_>>(),
         "expired": expired.collect::<Vec<_>>(),
         "series": calls.series.iter().map(series).collect::<Vec<_>>(),
         "steps": calls.steps.iter().map(steps).collect::<Vec<_>>(),
+        "uncharted": calls.uncharted,
+        "chart_gaps": calls.chart_gaps.iter().map(gap).collect::<Vec<_>>(),
+    })
+}
+
+fn gap(gap: &GapEntry) -> Value {
+    json!({
+        "from_ms": gap.from_unix_ms,
+        "to_ms": gap.until_unix_ms,
+        "until_ms": gap.until_unix_ms,
+        "cause": gap.cause,
+        "newer_calls": gap.newer_calls,
+        "is_clock_step": gap.is_clock_step,
     })
 }
 
 fn series(series: &Series) -> Value {
-    let points = series.points.iter().rev().map(|it| json!([it.unix_ms, it.number.parse::<f64>().ok()]));
+    let number = |text: &str| text.parse::<f64>().ok();
+    let points =
+        series.points.iter().rev().map(|it| json!([it.unix_ms, it.number.as_deref().and_then(number)]));
     json!({ "name": series.name, "points": points.collect::<Vec<_>>() })
 }
 
@@ -266,6 +271,7 @@ fn call(call: &CallEntry) -> Value {
         "id": call.id,
         "at_ms": call.unix_ms,
         "order": call.at_ms,
+        "rank": call.rank,
         "first_ms": call.unix_ms,
         "times": call.times,
         "batch_size": call.batch_size,

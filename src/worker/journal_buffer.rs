@@ -6,7 +6,7 @@
 //! - All workers together record [`BYTES_PER_SECOND`], in bursts of up to [`BURST`] times that. This bounds
 //!   the time that it takes, and the entries' memory, which is outside the account.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
@@ -38,6 +38,9 @@ const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
 /// The most fired timers that are tracked until their invocation. Beyond this, the journal shows the oldest
 /// as ordinary messages.
 const FIRED_MAX: usize = 64;
+/// The most retried dead letters that are tracked, in about 100 KB. Beyond this, the journal shows some as
+/// ordinary messages.
+const RETRIED_MAX: usize = 4_096;
 
 pub(crate) struct JournalBuffer {
     working: JournalEntries,
@@ -55,6 +58,8 @@ pub(crate) struct JournalBuffer {
     /// Counts the occasions on which all baselines (the journal's snapshots of states) became outdated.
     generation: u32,
     fired: VecDeque<(KeyGroup, u64)>,
+    /// The arrival numbers and groups of retried dead letters.
+    retried: BTreeSet<(u64, KeyGroup)>,
     next_call: NextCallDetails,
     /// During `fogfun replay`, the simulated wall clock in Unix microseconds. `None` in a normal run.
     replayed_unix_us: Option<u64>,
@@ -96,6 +101,7 @@ impl JournalBuffer {
             last_calls: HashMap::default(),
             generation: 0,
             fired: VecDeque::new(),
+            retried: BTreeSet::new(),
             next_call: NextCallDetails::default(),
             replayed_unix_us: None,
         }
@@ -228,6 +234,18 @@ impl JournalBuffer {
 
     pub(crate) fn is_timer(&self, group: KeyGroup, arrival: u64) -> bool {
         self.fired.contains(&(group, arrival))
+    }
+
+    /// Notes that a retried dead letter enters a mailbox of this group with this arrival number.
+    pub(crate) fn retried(&mut self, group: KeyGroup, arrival: u64) {
+        if self.retried.len() == RETRIED_MAX {
+            self.retried.pop_first();
+        }
+        self.retried.insert((arrival, group));
+    }
+
+    pub(crate) fn is_retry(&self, group: KeyGroup, arrival: u64) -> bool {
+        self.retried.contains(&(arrival, group))
     }
 
     pub(crate) fn cut(&mut self) {

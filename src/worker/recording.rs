@@ -155,6 +155,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let call = RecordedCall {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),
+            is_retry: (positions.len() == 1 && self.journal.is_retry(*group, first.arrival)).then_some(true),
             messages: waiting.map(|waiting| waiting.envelope.clone()).collect(),
             unix_us: positions.map(|position| next.unix_us_at(position).unwrap_or(unix_ms * 1000)).collect(),
             took_us: next.took_us,

@@ -15,7 +15,7 @@ pub struct StateFilter {
     pub function_type: Option<String>,
     pub id: Option<String>,
     pub id_prefix: Option<String>,
-    /// Text to find in the id or in a value as it is displayed, ignoring case.
+    /// Text to find in the id or in a value as it is displayed, ignoring case and the blanks at its ends.
     pub text: Option<String>,
 }
 
@@ -23,6 +23,23 @@ impl StateFilter {
     /// Selects the states of one address.
     pub fn new(function_type: String, id: String) -> Self {
         Self { function_type: Some(function_type), id: Some(id), ..Self::default() }
+    }
+
+    /// Whether `wanted`, which is in lower case, is a part of an id. It may begin with the function type, as
+    /// a list writes it: `meter/flat 12`. The type alone does not match, or a short text would find all its
+    /// ids.
+    #[must_use]
+    pub fn is_in_address(wanted: &str, function_type: &str, id: &str) -> bool {
+        let id = id.to_lowercase();
+        let begins_with_type = || {
+            let function_type = function_type.to_lowercase();
+            let name = function_type.split_once('/').map_or("", |(_, name)| name);
+            let mut rests = [function_type.as_str(), name]
+                .into_iter()
+                .filter_map(|it| wanted.strip_prefix(it)?.strip_prefix('/'));
+            rests.any(|rest| id.starts_with(rest))
+        };
+        id.contains(wanted) || wanted.contains('/') && begins_with_type()
     }
 }
 
@@ -108,6 +125,12 @@ pub struct IdCalls {
     pub series: Vec<Series>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Steps>,
+    /// The states that are missing from `series` and `steps` because there are too many.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncharted: Vec<String>,
+    /// The gaps in the period of `series` and `steps`, which may begin before the listed calls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chart_gaps: Vec<GapEntry>,
     /// The next messages in the id's mailbox, in order.
     pub waiting: Vec<WaitingEntry>,
     /// The number of messages in the mailbox.
@@ -157,8 +180,8 @@ pub struct Series {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Point {
     pub unix_ms: u64,
-    /// A finite number, in decimal.
-    pub number: String,
+    /// The finite number from this time on, in decimal. `None` if the state has no such value.
+    pub number: Option<String>,
 }
 
 /// A bool or an enum over time.
@@ -181,6 +204,9 @@ pub struct CallEntry {
     pub function_type: String,
     pub id: String,
     pub at_ms: u64,
+    /// How many later calls of this id have the same `at_ms`. With both, a link can name the call.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub rank: u64,
     /// The wall-clock time of the call. `None` from a node without a journal.
     pub unix_ms: Option<u64>,
     /// The time of the first call in this entry. It equals `at_ms`, unless a node without a call journal has
@@ -231,6 +257,10 @@ pub struct CallEntry {
     /// omitted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<CallEntry>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

@@ -150,7 +150,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         } else {
             let message = join(target, dead.letter);
             self.epochs.add_dirty(credit_of(&message) as usize);
-            self.deliver(now, message.target.key_group(), message);
+            let group = message.target.key_group();
+            self.journal.retried(group, self.storage.arrivals()[group.index()] + 1);
+            self.deliver(now, group, message);
         }
         outcome.count += 1;
         Ok(())

@@ -1,0 +1,308 @@
+//! Charts the numbers, bools and enums of one function instance over time, while its calls are read
+//! backwards.
+//!
+//! A chart has a point wherever the value changes: by a write, by an expiry, or by the removal of the object.
+//! A field that is not stored has its default, as long as its object exists. All charts end at the newest
+//! call, or at a later expiry.
+
+use std::collections::BTreeSet;
+
+use fogfun_core::admin::objects::Kind;
+use fogfun_core::admin::{AdminValue, IdCalls, Point, Series, Step, Steps};
+use fogfun_core::function::effects::StateValue;
+use fogfun_core::journal::{
+    EARLIER_VALUES_MAX, JournalEntry, JournalGap, RecordedCall, RecordedEffect, StateBaseline,
+};
+use fogfun_core::value::{Builtin, Value as _};
+
+use super::chart_line::{ChartLine, ChartPoint, ChartValue};
+use super::declared_fields::DeclaredField;
+use super::gaps::GapCollector;
+
+/// The most charts in a reply. Full ones take about 1 MiB together, as the listed calls do.
+const CHARTS_MAX: usize = 24;
+/// The most states that a reply names because they have no chart.
+const UNCHARTED_MAX: usize = 100;
+/// A longer value is neither a number nor the name of an enum, and would make a reply large.
+const VALUE_BYTES_MAX: usize = 128;
+
+pub(super) struct ChartBuilder {
+    /// The times of the newest and the oldest call so far.
+    newest_ms: Option<u64>,
+    oldest_ms: u64,
+    oldest_runtime_us: u64,
+    /// The time of the oldest call so far that has stored a state. It re-creates a removed object.
+    stored_ms: Option<u64>,
+    /// The runtime time up to which the journal has all writes of the states that are not in `states` yet.
+    known_until_ms: u64,
+    states: Vec<ChartedState>,
+    uncharted: BTreeSet<String>,
+    gaps: GapCollector,
+}
+
+struct ChartedState {
+    name: String,
+    kind: ChartKind,
+    line: ChartLine,
+    /// The value before the oldest write so far, if it is known.
+    earlier: Option<ChartValue>,
+    /// Set if the state may have had another value before this time, because an unseen write has expired.
+    earlier_since_ms: Option<u64>,
+    /// The next older write has expired if its expiry is not after this runtime time.
+    absent_at_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+enum ChartKind {
+    Number,
+    /// A bool or an enum.
+    Choice,
+}
+
+/// A call's last write of a state that is neither a table nor a list.
+struct StateWrite<'a> {
+    name: &'a str,
+    field: Option<&'a DeclaredField>,
+    before: Option<&'a StateValue>,
+    /// If false, the call has so many writes that the journal may have left out `before`.
+    is_before_known: bool,
+    after: Option<&'a StateValue>,
+}
+
+impl ChartBuilder {
+    /// `until_runtime_ms` is the end of the queried period.
+    pub(super) fn new(until_runtime_ms: u64) -> Self {
+        Self {
+            newest_ms: None,
+            oldest_ms: 0,
+            oldest_runtime_us: 0,
+            stored_ms: None,
+            known_until_ms: until_runtime_ms,
+            states: Vec::new(),
+            uncharted: BTreeSet::new(),
+            gaps: GapCollector::default(),
+        }
+    }
+
+    /// Handles a gap in the journal, which may hide a call that has renewed a state.
+    pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap) {
+        self.known_until_ms = 0;
+        self.gaps.add(from_unix_ms, gap, 0);
+    }
+
+    /// Handles a snapshot of the states. If the oldest call so far found none, the object did not exist yet.
+    pub(super) fn add_baseline(&mut self, entry: &JournalEntry, baseline: &StateBaseline) {
+        let is_empty = baseline.states.as_ref().is_some_and(Vec::is_empty);
+        let precedes_oldest_call = entry.runtime_us == self.oldest_runtime_us;
+        if is_empty
+            && precedes_oldest_call
+            && let Some(created_ms) = self.stored_ms
+        {
+            for state in self.states.iter_mut().filter(|state| state.skips_default(created_ms)) {
+                state.earlier = None;
+            }
+        }
+    }
+
+    /// Adds the next older call. `fields` are those of its class.
+    pub(super) fn add(&mut self, entry: &JournalEntry, call: &RecordedCall, fields: &[DeclaredField]) {
+        self.newest_ms.get_or_insert(entry.unix_ms);
+        self.oldest_ms = entry.unix_ms;
+        self.oldest_runtime_us = entry.runtime_us;
+
+        let writes = last_writes(call, fields);
+        let is_removal = is_removal(call, fields);
+        for write in &writes {
+            self.add_write(entry, write, is_removal);
+        }
+
+        if is_removal {
+            self.stored_ms = None;
+        } else if writes.iter().any(|write| write.after.is_some()) {
+            self.stored_ms = Some(entry.unix_ms);
+        }
+    }
+
+    fn add_write(&mut self, entry: &JournalEntry, write: &StateWrite<'_>, is_removal: bool) {
+        let end_ms = self.newest_ms.unwrap_or(entry.unix_ms);
+        let stored_ms = self.stored_ms;
+        let Some(state) = self.state_of(write) else { return };
+        let kind = state.kind;
+        let value = |stored| kind.value_of(write.field, stored);
+
+        let expires_at_ms = write.after.and_then(|after| after.expires_at_ms);
+        if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms <= state.absent_at_ms) {
+            let unix_ms = entry.unix_ms + at_ms.saturating_sub(entry.runtime_ms());
+            state.add_change(ChartPoint { unix_ms, value: value(None) }, Some(value(write.after)), end_ms);
+        }
+        if is_removal
+            && let Some(unix_ms) = stored_ms
+            && !state.skips_default(unix_ms)
+        {
+            state.add_change(ChartPoint { unix_ms, value: value(None) }, Some(ChartValue::Absent), end_ms);
+        }
+
+        let after = if is_removal { ChartValue::Absent } else { value(write.after) };
+        let before = write.is_before_known.then(|| value(write.before));
+        state.add_change(ChartPoint { unix_ms: entry.unix_ms, value: after }, before, end_ms);
+
+        let was_absent = write.is_before_known && write.before.is_none();
+        state.absent_at_ms = if was_absent { entry.runtime_ms() } else { 0 };
+        state.earlier_since_ms = (was_absent && expires_at_ms.is_some()).then_some(entry.unix_ms);
+    }
+
+    /// Finds or adds the chart of a written state. Returns `None` if the state gets no chart.
+    fn state_of(&mut self, write: &StateWrite<'_>) -> Option<&mut ChartedState> {
+        if let Some(position) = self.states.iter().position(|state| state.name == write.name) {
+            return self.states.get_mut(position);
+        }
+
+        let kind = ChartKind::from_write(write)?;
+        if self.states.len() == CHARTS_MAX {
+            if self.uncharted.len() < UNCHARTED_MAX {
+                self.uncharted.insert(write.name.to_owned());
+            }
+            return None;
+        }
+        self.states.push(ChartedState {
+            name: write.name.to_owned(),
+            kind,
+            line: ChartLine::default(),
+            earlier: None,
+            earlier_since_ms: None,
+            absent_at_ms: self.known_until_ms,
+        });
+        self.states.last_mut()
+    }
+
+    /// Puts the charts into the reply.
+    pub(super) fn finish(self, found: &mut IdCalls) {
+        for ChartedState { name, kind, mut line, earlier, earlier_since_ms, .. } in self.states {
+            if let Some(value) = earlier {
+                line.add(ChartPoint { unix_ms: earlier_since_ms.unwrap_or(self.oldest_ms), value });
+            }
+            let points = line.finish().into_iter();
+            match kind {
+                ChartKind::Number => {
+                    found.series.push(Series { name, points: points.map(number_point).collect() })
+                }
+                ChartKind::Choice => {
+                    found.steps.push(Steps { name, points: points.map(choice_point).collect() })
+                }
+            }
+        }
+        found.uncharted = self.uncharted.into_iter().collect();
+        found.chart_gaps = self.gaps.found;
+    }
+}
+
+impl ChartedState {
+    /// Whether the call that created the object has set this number. It has then never had its default, which
+    /// would stretch the range of a room's temperature down to zero.
+    fn skips_default(&self, created_ms: u64) -> bool {
+        let is_set_at_once = self.line.oldest().is_some_and(|oldest| oldest.unix_ms == created_ms);
+        matches!(self.kind, ChartKind::Number) && is_set_at_once
+    }
+
+    /// Adds an older write, expiry or removal, which has replaced the value `before`. The chart ends at
+    /// `end_ms`, unless its newest change is later.
+    fn add_change(&mut self, point: ChartPoint, before: Option<ChartValue>, end_ms: u64) {
+        if self.line.oldest().is_none() {
+            self.line.add(ChartPoint { unix_ms: end_ms.max(point.unix_ms), value: point.value.clone() });
+        }
+
+        // If the next write kept another value than this one, the journal has missed the switch between them.
+        let next_write_kept = self.line.oldest().filter(|next| self.earlier.as_ref() == Some(&next.value));
+        let precedes_unrecorded_switch = next_write_kept.is_some_and(|next| next.value != point.value);
+        self.line.add(point);
+        if precedes_unrecorded_switch {
+            self.line.mark_last_seen();
+        }
+        self.earlier = before;
+    }
+}
+
+impl ChartKind {
+    fn from_write(write: &StateWrite<'_>) -> Option<Self> {
+        let mut values = write.before.into_iter().chain(write.after).peekable();
+        // A removal also deletes the states that were never stored.
+        let has_default = write.field.is_some_and(|field| field.default.is_some());
+        if values.peek().is_none() && !has_default {
+            return None;
+        }
+
+        let has_choices = write.field.is_some_and(|field| !field.choices.is_empty());
+        if has_choices || values.clone().any(|value| value.typename == bool::TYPENAME) {
+            return Some(Self::Choice);
+        }
+        let mut values = values.chain(write.field.and_then(|field| field.default.as_ref()));
+        values.any(|value| number_of(write.field, value).is_some()).then_some(Self::Number)
+    }
+
+    fn value_of(self, field: Option<&DeclaredField>, stored: Option<&StateValue>) -> ChartValue {
+        let state = stored.or(field.and_then(|field| field.default.as_ref()));
+        match (self, state.filter(|state| state.value.len() <= VALUE_BYTES_MAX)) {
+            (_, None) => ChartValue::Absent,
+            (Self::Number, Some(state)) => {
+                number_of(field, state).map_or(ChartValue::Absent, ChartValue::Number)
+            }
+            (Self::Choice, Some(state)) => ChartValue::Choice(AdminValue::new(&state.typename, &state.value)),
+        }
+    }
+}
+
+fn last_writes<'a>(call: &'a RecordedCall, fields: &'a [DeclaredField]) -> Vec<StateWrite<'a>> {
+    let mut writes = Vec::<StateWrite<'a>>::new();
+    for (position, effect) in call.effects().iter().enumerate().rev() {
+        let RecordedEffect::State { name, subkey, before, after } = effect else { continue };
+        let is_entry = subkey.as_ref().is_some_and(|subkey| !subkey.is_empty());
+        if is_entry || writes.iter().any(|later| later.name == name) {
+            continue;
+        }
+        writes.push(StateWrite {
+            name,
+            field: fields.iter().find(|field| field.state == *name),
+            before: before.as_ref(),
+            is_before_known: before.is_some() || position < EARLIER_VALUES_MAX,
+            after: after.as_ref(),
+        });
+    }
+    writes.reverse();
+    writes
+}
+
+/// Whether the call removes its object. Such a call deletes each field, whether it is stored or not.
+fn is_removal(call: &RecordedCall, fields: &[DeclaredField]) -> bool {
+    let is_deleted = |field: &DeclaredField| {
+        let mut values = call.effects().iter().filter_map(|effect| match effect {
+            RecordedEffect::State { name, after, .. } if *name == field.state => Some(after),
+            _ => None,
+        });
+        values.next_back().is_some_and(Option::is_none)
+    };
+    !fields.is_empty() && fields.iter().all(is_deleted)
+}
+
+/// Returns `None` unless the value is a finite number. A text of digits is none, except in a `Decimal`.
+fn number_of(field: Option<&DeclaredField>, state: &StateValue) -> Option<f64> {
+    let kind = field.map(|field| &field.kind);
+    let number: f64 = match (Builtin::decode(&state.typename, &state.value), kind) {
+        (Some(Ok(Builtin::Text(text))), Some(Kind::Decimal)) => text.parse().ok()?,
+        (Some(Ok(Builtin::Text(_)) | Err(_)), _) | (None, Some(Kind::Bytes)) => return None,
+        (Some(Ok(builtin)), _) => builtin.to_string().parse().ok()?,
+        (None, Some(Kind::Decimal)) => str::from_utf8(&state.value).ok()?.trim_matches('"').parse().ok()?,
+        (None, _) => serde_json::from_slice(&state.value).ok()?,
+    };
+    number.is_finite().then_some(number)
+}
+
+fn number_point(ChartPoint { unix_ms, value }: ChartPoint) -> Point {
+    Point { unix_ms, number: value.number().map(|number| number.to_string()) }
+}
+
+fn choice_point(ChartPoint { unix_ms, value }: ChartPoint) -> Step {
+    match value {
+        ChartValue::Choice(value) => Step { unix_ms, value: Some(value) },
+        ChartValue::Absent | ChartValue::Number(_) => Step { unix_ms, value: None },
+    }
+}

@@ -1,0 +1,185 @@
+//! Which call a search names as the cause of another, when equal messages wait in a mailbox.
+
+use fogfun_core::admin::CallEntry;
+
+use super::*;
+
+fn changed(bytes: &[u8], change: impl Fn(&mut RecordedCall)) -> Vec<u8> {
+    let entry = JournalEntry::decode_all(bytes).unwrap().remove(0);
+    let JournalEvent::Call(mut call) = entry.event.clone() else { panic!("no call") };
+    change(&mut call);
+    let mut bytes = Vec::new();
+    JournalEntry { event: JournalEvent::Call(call), ..entry }.append_to(&mut bytes);
+    bytes
+}
+
+fn room(second: u64, reading: &str) -> Vec<u8> {
+    call(second, None, "room", reading, sends("x", "cold", None))
+}
+
+fn heater(second: u64, effects: Vec<RecordedEffect>) -> Vec<u8> {
+    call(second, Some("room"), "x", "cold", effects)
+}
+
+fn cause_seconds(call: &CallEntry) -> Vec<u64> {
+    call.causes.iter().map(|cause| cause.at_ms / 1000).collect()
+}
+
+/// The second of each listed call, and those of its causes.
+fn chains(found: &IdCalls) -> Vec<(u64, Vec<u64>)> {
+    found.calls.iter().map(|call| (call.at_ms / 1000, cause_seconds(call))).collect()
+}
+
+#[test]
+fn a_switch_is_caused_by_the_first_of_several_equal_messages() {
+    let readings = (0..).zip(["19.9", "19.5", "19.0", "18.2"]).map(|(second, text)| room(second, text));
+    let switch = heater(4, vec![state("power", "true", None, Some("false"))]);
+    let data =
+        stored(readings.chain([switch]).chain((5..8).map(|second| heater(second, Vec::new()))).collect());
+
+    for query in [
+        CallQuery { text: Some("power".into()), ..CallQuery::default() },
+        CallQuery { last_change_of: Some("power".into()), ..CallQuery::default() },
+        CallQuery { until_unix_ms: Some(4_000), ..CallQuery::default() },
+        CallQuery { until_runtime_ms: Some(4_000), ..CallQuery::default() },
+    ] {
+        assert_eq!(chains(&search(&data, None, query.clone())), [(4, vec![0])], "{query:?}");
+    }
+}
+
+#[test]
+fn a_call_after_the_queried_period_counts_also_in_the_next_file() {
+    let data = Data::new();
+    let bodies = [room(0, "19.9"), room(1, "19.5"), heater(2, Vec::new()), heater(4, Vec::new())];
+    for (number, body) in (0..).zip(bodies) {
+        let from_unix_ms = number * 1000;
+        let head = BlockHeader {
+            number,
+            from_unix_ms,
+            until_unix_ms: from_unix_ms + 1000,
+            ..BlockHeader::default()
+        };
+        let mut block = Block::empty(head);
+        block.body = body;
+        append(&JournalDirectory::new(data.path()), &block, wall_ms() + number / 3 * DAY_MS);
+    }
+    assert_eq!(JournalDirectory::new(data.path()).list().unwrap().len(), 2);
+
+    let found = search(&data, None, CallQuery { until_unix_ms: Some(2_000), ..CallQuery::default() });
+    assert_eq!(chains(&found), [(2, vec![0])]);
+}
+
+#[test]
+fn a_dead_letter_and_its_retry_have_one_cause_and_shift_no_other() {
+    let ended = |second, outcome: fn(String) -> RecordedOutcome| {
+        changed(&heater(second, Vec::new()), |call| call.outcome = outcome("no".into()))
+    };
+    let data = stored(vec![
+        room(0, "19.9"),
+        room(1, "19.5"),
+        ended(2, RecordedOutcome::Failed),
+        ended(3, RecordedOutcome::GivenUp),
+        heater(4, Vec::new()),
+        room(5, "19.0"),
+        heater(6, Vec::new()),
+        changed(&heater(7, Vec::new()), |call| call.is_retry = Some(true)),
+    ]);
+    let expected = [(7, vec![0]), (6, vec![5]), (4, vec![1]), (2, vec![0])];
+    assert_eq!(chains(&search(&data, None, CallQuery::default())), expected);
+}
+
+#[test]
+fn calls_of_one_millisecond_are_told_apart_by_their_rank() {
+    let calls = [room(0, "19.9"), room(0, "19.5"), heater(0, Vec::new()), heater(0, Vec::new())];
+    let found = search(&stored(vec![calls.concat()]), None, CallQuery::default());
+    let ranks: Vec<_> = found.calls.iter().map(|call| (call.rank, call.causes[0].rank)).collect();
+    assert_eq!(ranks, [(0, 0), (1, 1)]);
+}
+
+/// Two rooms send equal messages to a heater, which passes some of them on to `x`.
+#[derive(Default)]
+struct RandomHistory {
+    /// One call for each second.
+    calls: Vec<Vec<u8>>,
+    /// The waiting messages of the heater and of `x`: each one's sender, and the seconds of its causes.
+    mailboxes: [VecDeque<(&'static str, Vec<u64>)>; 2],
+    /// The second of each call of `x`, and those of its causes, the newest first.
+    chains: Vec<(u64, Vec<u64>)>,
+    /// The seconds of the calls that have changed `power` of `x`.
+    switches: Vec<u64>,
+}
+
+impl RandomHistory {
+    fn draw(random: &mut fastrand::Rng) -> Self {
+        let mut history = Self::default();
+        for _ in 0..random.usize(1..8) {
+            let mut readings = random.usize(1..6);
+            while readings > 0 || history.mailboxes.iter().any(|mailbox| !mailbox.is_empty()) {
+                match random.u8(..4) {
+                    0 => history.call_heater(random.bool()),
+                    1 => history.call_x(random.bool()),
+                    _ if readings > 0 => {
+                        history.call_room(if random.u8(..4) == 0 { "hall" } else { "room" });
+                        readings -= 1;
+                    }
+                    _ => {}
+                }
+            }
+        }
+        history
+    }
+
+    fn call_room(&mut self, id: &'static str) {
+        let second = self.calls.len() as u64;
+        self.calls.push(call(second, None, id, "reading", sends("heater", "cold", None)));
+        self.mailboxes[0].push_back((id, vec![second]));
+    }
+
+    fn call_heater(&mut self, passes_on: bool) {
+        let second = self.calls.len() as u64;
+        let Some((sender, causes)) = self.mailboxes[0].pop_front() else { return };
+        let effects = if passes_on { sends("x", "on", None) } else { Vec::new() };
+        self.calls.push(call(second, Some(sender), "heater", "cold", effects));
+        if passes_on {
+            self.mailboxes[1].push_back(("heater", [vec![second], causes].concat()));
+        }
+    }
+
+    fn call_x(&mut self, switches: bool) {
+        let second = self.calls.len() as u64;
+        let Some((sender, causes)) = self.mailboxes[1].pop_front() else { return };
+        let effects = Vec::from_iter(switches.then(|| state("power", "true", None, Some("false"))));
+        self.calls.push(call(second, Some(sender), "x", "on", effects));
+        self.chains.insert(0, (second, causes));
+        if switches {
+            self.switches.push(second);
+        }
+    }
+}
+
+#[test]
+fn each_search_names_the_true_causes_in_a_random_history() {
+    for seed in 0..200 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let history = RandomHistory::draw(&mut random);
+        let data = stored(history.calls.chunks(random.usize(2..12)).map(<[_]>::concat).collect());
+        let end = random.u64(..history.calls.len() as u64);
+
+        let check = |query: CallQuery, is_listed: &dyn Fn(u64) -> bool| {
+            let expected: Vec<_> =
+                history.chains.iter().filter(|(second, _)| is_listed(*second)).cloned().collect();
+            assert_eq!(chains(&search(&data, None, query.clone())), expected, "seed {seed}, {query:?}");
+        };
+        let all = CallQuery::default;
+        check(all(), &|_| true);
+        check(CallQuery { text: Some("power".into()), ..all() }, &|second| {
+            history.switches.contains(&second)
+        });
+        check(CallQuery { last_change_of: Some("power".into()), ..all() }, &|second| {
+            history.switches.last() == Some(&second)
+        });
+        check(CallQuery { until_runtime_ms: Some(end * 1000), ..all() }, &|second| second <= end);
+        check(CallQuery { until_unix_ms: Some(end * 1000), ..all() }, &|second| second <= end);
+        check(CallQuery { since_unix_ms: Some(end * 1000), ..all() }, &|second| second >= end);
+    }
+}
