@@ -12,6 +12,8 @@ use fogfun_schedule::zone::Zone;
 use super::Failure;
 use super::words::clock_with_seconds;
 
+const MINUTE_MS: u64 = 60_000;
+
 /// Reads `--since` and `--until` as Unix milliseconds, in this machine's time zone.
 pub(super) fn parse(since: Option<&str>, until: Option<&str>) -> Result<[Option<u64>; 2], Failure> {
     LocalCalendar { zone: zone().rules(), now_ms: wall_ms() }.span(since, until).map_err(Failure::usage)
@@ -58,7 +60,10 @@ impl LocalCalendar<'_> {
         if since_ms.zip(until_ms).is_some_and(|(since_ms, until_ms)| until_ms < since_ms) {
             return Err("--until is before --since".to_owned());
         }
-        Ok([since_ms, until_ms])
+
+        // One minute as both ends means that whole minute, since its first millisecond would match nothing.
+        let is_one_minute = since_ms == until_ms && until_ms.is_some_and(|ms| ms.is_multiple_of(MINUTE_MS));
+        Ok([since_ms, until_ms.map(|ms| if is_one_minute { ms + MINUTE_MS - 1 } else { ms })])
     }
 
     /// Parses a time. A bare time of day means its first occurrence from `after_ms` on, or without `after_ms`
@@ -132,6 +137,7 @@ mod tests {
             ("8h", "2026-10-25T01:00:00+02:00"),
             ("2 hours ago", "2026-10-25T06:00:00+01:00"),
             ("2026-10-01 12:00", "2026-10-01T12:00:00+02:00"),
+            ("2026-10-01T12:00-03:30", "2026-10-01T17:30:00+02:00"),
             ("2026-10-01T12:00Z", "2026-10-01T14:00:00+02:00"),
         ] {
             assert_eq!(span(text, None).unwrap(), [expected]);
@@ -145,6 +151,7 @@ mod tests {
     fn the_end_of_a_span_follows_its_beginning() {
         assert_eq!(span("23:00", Some("09:00")).unwrap()[1], "2026-10-25T09:00:00+01:00");
         assert_eq!(span("yesterday 2:00", Some("3:00")).unwrap()[1], "2026-10-24T03:00:00+02:00");
+        assert!(span("7:00", Some("7:00")).unwrap()[1].starts_with("2026-10-25T07:00:59"));
         assert!(span("today", Some("yesterday")).is_err());
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use fogfun_advice::value::shown;
-use fogfun_core::admin::IdEntry;
 use fogfun_core::admin::objects::{Declarations, Field, Kind};
+use fogfun_core::admin::{IdEntry, StateFilter};
 use fogfun_module::Application;
 use fogfun_mqtt::config::{DiscoveryEntity, Role};
 use serde_json::{Value, json};
@@ -69,7 +69,9 @@ pub fn shows(entry: &IdEntry, declared: &Declarations, units: &UnitsByTopic, tex
     let text = text.to_lowercase();
     let is_in = |shown: &str| shown.to_lowercase().contains(&text);
     let is_in_cell = |cell: String| is_in(&cell) || is_in(&cell.replace(',', ""));
-    if is_in(&entry.id) || entry.trouble.as_deref().is_some_and(is_in) {
+    if StateFilter::is_in_address(&text, &entry.function_type, &entry.id)
+        || entry.trouble.as_deref().is_some_and(is_in)
+    {
         return true;
     }
     let text_of = |field| member_name(field, entry, declared).or_else(|| cell_of(field, entry, units));
@@ -141,6 +143,15 @@ mod tests {
         let finds = |text| shows(&entry, &declared, &UnitsByTopic::default(), text);
         assert!(finds("comfort"));
         assert!(!finds("eco"));
+    }
+
+    #[test]
+    fn an_id_is_found_as_the_list_writes_it() {
+        let entry = json!({ "key": "", "function_type": "home/meter", "id": "Flat 12", "states": [] });
+        let entry: IdEntry = serde_json::from_value(entry).unwrap();
+        let finds = |text| shows(&entry, &Declarations::default(), &UnitsByTopic::default(), text);
+        assert_eq!(["flat 12", "meter/flat 12", "Home/Meter/FLAT", "meter/"].map(finds), [true; 4]);
+        assert_eq!(["meter", "home", "meter/12", "room/flat 12"].map(finds), [false; 4]);
     }
 
     #[test]

@@ -31,10 +31,9 @@ pub struct RetainedSearch {
 
 impl RetainedSearch {
     pub fn new(query: RetainedQuery, now_ms: u64) -> Self {
-        let text = query.text.as_deref().unwrap_or_default().trim();
+        let text = query.text.unwrap_or_default().trim().to_lowercase();
         let has_wildcard = text.contains(['+', '#']);
-        let filter = if has_wildcard { TopicPattern::parse(text).ok() } else { None };
-        let text = text.to_lowercase();
+        let filter = if has_wildcard { TopicPattern::parse(&text).ok() } else { None };
         let entries_max = if query.topic.is_some() { 1 } else { query.entries_max as usize };
         Self { text, filter, topic: query.topic, entries_max, now_ms, found: Vec::new(), after: query.after }
     }
@@ -81,7 +80,7 @@ impl RetainedSearch {
         let has_text = |text: &str| text.to_lowercase().contains(&self.text);
         let is_in_value = || str::from_utf8(retained.payload).is_ok_and(has_text);
         has_text(retained.topic)
-            || self.filter.as_ref().is_some_and(|filter| filter.matches(retained.topic))
+            || self.filter.as_ref().is_some_and(|filter| filter.matches(&retained.topic.to_lowercase()))
             || is_in_value()
     }
 }

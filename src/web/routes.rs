@@ -202,11 +202,11 @@ impl Route {
             function_type: query.text("type"),
             id: None,
             id_prefix: query.text("prefix"),
-            text: query.text("find"),
+            text: query.trimmed("find"),
         };
         let (after, entries_max) = query.page()?;
 
-        Ok(match (query.text("sort"), query.text("shown")) {
+        Ok(match (query.text("sort"), query.trimmed("shown")) {
             (None, None) => Self::Admin(AdminRequest::IdList { ids, after, entries_max }),
             (sort, shown) => {
                 let state = sort.filter(|sort| sort != "id");
@@ -308,6 +308,11 @@ impl QueryString {
     /// Returns `None` if the parameter is missing or empty.
     fn text(&self, name: &str) -> Option<String> {
         self.0.get(name).filter(|value| !value.is_empty()).cloned()
+    }
+
+    /// Returns a search text without the blanks at its ends, which a phone's keyboard adds.
+    fn trimmed(&self, name: &str) -> Option<String> {
+        self.0.get(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
     /// Returns the parameters `after` and `max`.

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use fogfun_advice::table::{cell_of, compare};
 use fogfun_core::admin::objects::Declarations;
-use fogfun_core::admin::{IdEntry, StateFilter};
+use fogfun_core::admin::{IdEntry, IdState, StateFilter};
 
 /// The request for a sorted list of ids.
 pub struct SortedIdsQuery {
@@ -32,9 +32,18 @@ pub struct SortedIds<'a> {
 }
 
 struct Row {
-    /// `None` if the id lacks the sorted state.
-    text: Option<String>,
+    /// Empty if the id has no value for the sorted state.
+    text: String,
+    section: Section,
     entry: IdEntry,
+}
+
+/// The parts of a table that is sorted by a state. They keep this order in both directions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Section {
+    Number,
+    Text,
+    NoValue,
 }
 
 impl<'a> SortedIds<'a> {
@@ -45,7 +54,7 @@ impl<'a> SortedIds<'a> {
     /// Merges `entries` into the sorted rows, and keeps the first `entries_max`. A repeated id gets one row.
     pub fn add(&mut self, entries: Vec<IdEntry>) {
         let mut rows = std::mem::take(&mut self.rows);
-        rows.extend(entries.into_iter().map(|entry| Row { text: self.text_of(&entry), entry }));
+        rows.extend(entries.into_iter().map(|entry| self.row_of(entry)));
         rows.sort_by(|one, other| self.order(one, other));
         rows.dedup_by(|one, other| one.entry.key == other.entry.key);
         rows.truncate(self.query.entries_max as usize);
@@ -56,37 +65,51 @@ impl<'a> SortedIds<'a> {
         self.rows.into_iter().map(|row| row.entry).collect()
     }
 
-    fn text_of(&self, entry: &IdEntry) -> Option<String> {
-        let Some(name) = &self.query.state else { return Some(entry.id.clone()) };
-        match entry.states.iter().find(|state| state.name == *name) {
-            Some(state) => {
-                Some(state.entries.map_or_else(|| cell_of(&state.value).text, |it| it.to_string()))
-            }
-            None => {
-                let field = self.declared.objects.get(&entry.function_type)?.field(name)?;
-                Some(cell_of(&field.default_value()?).text)
-            }
+    fn row_of(&self, entry: IdEntry) -> Row {
+        let Some(name) = &self.query.state else {
+            return Row { text: entry.id.clone(), section: Section::Text, entry };
+        };
+        let text = self.text_of(&entry, name).unwrap_or_default();
+        let section = match text.parse::<f64>() {
+            Ok(number) if !number.is_nan() => Section::Number,
+            _ if text.is_empty() => Section::NoValue,
+            _ => Section::Text,
+        };
+        Row { text, section, entry }
+    }
+
+    /// Returns `None` if the id lacks the state, or its value is `None`.
+    fn text_of(&self, entry: &IdEntry, name: &str) -> Option<String> {
+        let cell = match entry.states.iter().find(|state| state.name == name) {
+            Some(IdState { entries: Some(count), .. }) => return Some(count.to_string()),
+            Some(state) => cell_of(&state.value),
+            None => cell_of(&self.declared.objects.get(&entry.function_type)?.field(name)?.default_value()?),
+        };
+        match serde_json::from_str::<Option<String>>(&cell.text) {
+            // A `Decimal` is a string in JSON.
+            Ok(unquoted) if cell.is_json => unquoted,
+            _ => Some(cell.text),
         }
     }
 
-    /// An id that equals the searched text comes first, and ids without a value come last.
+    /// An id that equals the searched text comes first.
     fn order(&self, one: &Row, other: &Row) -> Ordering {
-        let is_exact = |row: &Row| self.query.text() == Some(row.entry.id.as_str());
-        let by_text = match (&one.text, &other.text) {
-            (Some(one), Some(other)) if self.query.is_descending => compare(other, one),
-            (Some(one), Some(other)) => compare(one, other),
-            (one, other) => one.is_none().cmp(&other.is_none()),
-        };
+        let is_exact =
+            |row: &Row| self.query.text().is_some_and(|text| text.eq_ignore_ascii_case(&row.entry.id));
+        let ascending = compare(&one.text, &other.text);
+        let by_text = if self.query.is_descending { ascending.reverse() } else { ascending };
+        let by_value = one.section.cmp(&other.section).then(by_text);
         let by_id = || compare(&one.entry.id, &other.entry.id);
         let by_key = || one.entry.key.cmp(&other.entry.key);
-        is_exact(other).cmp(&is_exact(one)).then(by_text).then_with(by_id).then_with(by_key)
+        is_exact(other).cmp(&is_exact(one)).then(by_value).then_with(by_id).then_with(by_key)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::admin::{AdminValue, IdState};
+    use fogfun_core::admin::AdminValue;
     use fogfun_core::value::Value;
+    use fogfun_core::value::json::JSON_TYPENAME;
 
     use super::*;
 
@@ -120,6 +143,28 @@ mod tests {
             }]);
         }
         sorted.into_entries().into_iter().map(|entry| entry.id).collect()
+    }
+
+    #[test]
+    fn rows_without_a_number_come_last_in_both_directions() {
+        let sorted = |is_descending| {
+            let state = Some("level".to_owned());
+            let ids = StateFilter::default();
+            let query =
+                SortedIdsQuery { ids, shown: None, after: None, entries_max: 9, state, is_descending };
+            let entry = |json: &str| {
+                let state = serde_json::json!({ "name": "level", "value": AdminValue::new(JSON_TYPENAME, json.as_bytes()) });
+                let entry =
+                    serde_json::json!({ "key": json, "function_type": "a/f", "id": json, "states": [state] });
+                serde_json::from_value(entry).unwrap()
+            };
+            let declared = Declarations::default();
+            let mut sorted = SortedIds::new(&query, &declared);
+            sorted.add(["null", "9", r#""off""#, "-3", r#""9.50""#, r#""broken""#, "10"].map(entry).into());
+            sorted.into_entries().into_iter().map(|entry| entry.id.replace('"', "")).collect::<Vec<_>>()
+        };
+        assert_eq!(sorted(false), ["-3", "9", "9.50", "10", "broken", "off", "null"]);
+        assert_eq!(sorted(true), ["10", "9.50", "9", "-3", "off", "broken", "null"]);
     }
 
     #[test]

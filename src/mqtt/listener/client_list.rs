@@ -2,6 +2,7 @@
 
 use fogfun_core::admin::{AdminValue, ClientEntry, ClientQuery, SubscriptionEntry};
 
+use super::filter_tree::matches;
 use super::sessions::session::Session;
 use super::sessions::table::SessionTable;
 
@@ -20,21 +21,23 @@ pub(super) fn list(sessions: &SessionTable, query: &ClientQuery) -> Vec<ClientEn
     };
     let candidates = sessions.in_order_of_ids().filter(is_candidate);
 
-    let wanted = query.text.as_deref().unwrap_or_default().to_lowercase();
+    let wanted = query.text.as_deref().unwrap_or_default().trim().to_lowercase();
     let entries = candidates.filter_map(|session| entry(session, query, &wanted));
     entries.take(query.entries_max as usize).collect()
 }
 
 /// Describes a client if it matches `wanted`, the query's text in lower case. If only some of its
-/// subscriptions match, it has those.
+/// subscriptions match, it has those. A subscription matches if it contains the text, or if it receives the
+/// text as a topic.
 fn entry(session: &Session, query: &ClientQuery, wanted: &str) -> Option<ClientEntry> {
     let has_text = |text: &str| wanted.is_empty() || text.to_lowercase().contains(wanted);
     let is_named =
         query.id.is_none() && (has_text(&session.id) || session.user.as_deref().is_some_and(has_text));
+    let is_wanted = |filter: &str| is_named || has_text(filter) || matches(&filter.to_lowercase(), wanted);
 
     let listed_max = if query.id.is_some() { SUBSCRIPTIONS_OF_ONE_MAX } else { SUBSCRIPTIONS_LISTED_MAX };
     let mut entry = ClientEntry { client: session.status(), ..ClientEntry::default() };
-    for (filter, options) in session.filters.iter().filter(|(filter, _)| is_named || has_text(filter)) {
+    for (filter, options) in session.filters.iter().filter(|(filter, _)| is_wanted(filter)) {
         entry.subscriptions_count += 1;
         if entry.subscriptions.len() < listed_max {
             let filter = AdminValue::beginning(filter).to_owned();

@@ -60,7 +60,7 @@ pub(super) struct SearchFilter {
 impl SearchFilter {
     pub(super) fn new(states: StateFilter) -> Self {
         let StateFilter { function_type, id, id_prefix, text } = states;
-        let text = text.filter(|text| !text.is_empty()).map(|text| text.to_lowercase());
+        let text = text.map(|text| text.trim().to_lowercase()).filter(|text| !text.is_empty());
         Self { function_type, id, name: None, id_prefix, text }
     }
 
@@ -110,14 +110,14 @@ impl SearchFilter {
         1 + value.len() / BYTES_PER_WORK + matching
     }
 
-    fn has_text(&self, id: &str, value: Option<&StateValue>) -> bool {
+    fn has_text(&self, function_type: &str, id: &str, value: Option<&StateValue>) -> bool {
         let Some(wanted) = &self.text else { return true };
         let is_in = |text: &str| text.to_lowercase().contains(wanted);
         let is_in_value = |value: &StateValue| match Builtin::decode(&value.typename, &value.value) {
             Some(Ok(value)) => is_in(&value.to_string()),
             _ => std::str::from_utf8(&value.value).is_ok_and(is_in),
         };
-        is_in(id) || value.is_some_and(is_in_value)
+        StateFilter::is_in_address(wanted, function_type, id) || value.is_some_and(is_in_value)
     }
 }
 
@@ -215,7 +215,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             }
 
             let found = found.entry(cursor).or_default();
-            found.is_wanted |= wanted.has_text(id, Some(&value));
+            found.is_wanted |= wanted.has_text(function_type, id, Some(&value));
             found.take(name, subkey, &value)
         })?;
 
@@ -240,7 +240,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
                 let id = instance.address.id();
                 let cursor = after_address(function_type, id);
                 let is_in_page = &cursor[..] > after && until.as_ref().is_none_or(|until| cursor <= *until);
-                if is_in_page && wanted.has_text(id, None) {
+                if is_in_page && wanted.has_text(function_type, id, None) {
                     found.entry(cursor).or_default();
                 }
             }
@@ -637,7 +637,7 @@ fn state_entry(key: &[u8], value: StateValue, wanted: &SearchFilter, now_ms: u64
     let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
         return None;
     };
-    wanted.has_text(id, Some(&value)).then(|| StateEntry {
+    wanted.has_text(function_type, id, Some(&value)).then(|| StateEntry {
         key: hex::encode(key),
         function_type: function_type.to_owned(),
         id: id.to_owned(),

@@ -33,6 +33,7 @@ fn clients_are_listed_by_id_and_found_by_their_subscriptions() {
     assert_eq!(listed(&mut rig, None, None, None), ["Lamp 20 8", "phone 1 1"]);
     assert_eq!(listed(&mut rig, None, None, Some("phone")), ["sensor 0 0"]);
     assert_eq!(listed(&mut rig, None, Some("ALERT"), None), ["phone 1 1"]);
+    assert_eq!(listed(&mut rig, None, Some(" alert/Front/door "), None), ["phone 1 1"]);
     assert_eq!(listed(&mut rig, None, Some("lamp"), None), ["Lamp 20 8"]);
     assert_eq!(listed(&mut rig, Some("Lamp"), None, None), ["Lamp 20 20"]);
     assert_eq!(listed(&mut rig, Some("Lamp"), Some("cmnd/1"), None), ["Lamp 11 11"]);
