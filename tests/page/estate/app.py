@@ -1,13 +1,14 @@
-"""The classes whose objects the tests of the page's changes correct, send messages to, and let fail."""
+"""The classes whose objects the page's tests correct, send messages to, let fail, and trace."""
 
 from __future__ import annotations
 
 import os
 import time
 from dataclasses import dataclass
+from enum import Enum
 from pathlib import Path
 
-from fogfun import App, Delivery, Function, Output, Reject, on
+from fogfun import App, Delivery, Field, Function, Output, Reject, on
 
 app = App("estate")
 
@@ -67,3 +68,52 @@ class Gate(Function, app=app):
     @on("gate/{id}")
     def opened(self, badge: str) -> None:
         raise Reject(self.fault)
+
+
+class Office(Function, app=app):
+    celsius: float = 0.0
+
+    @on("office/{id}")
+    def measured(self, celsius: float) -> None:
+        self.celsius = celsius
+        Heater.of(self.id).demand(celsius < 20)
+
+
+class Heater(Function, app=app):
+    power: bool = False
+    is_broken: bool = False
+
+    def demand(self, is_cold: bool) -> None:
+        if self.is_broken:
+            raise Reject("the heater is broken")
+        self.power = is_cold
+
+
+class Season(Enum):
+    SUMMER = 1
+    FROST_PROTECTION = 2
+
+
+class Tank(Function, app=app):
+    level: float | None = None
+    set_point: float = 20.0
+    flow: float | None = Field(None, expires=1)
+    pump: bool = False
+    season: Season = Season.SUMMER
+    serial: str = ""
+
+    @on("tank/{id}")
+    def measured(self, level: float | None) -> None:
+        self.level = level
+        self.pump = level is not None and level > 0.5
+        self.serial = "00123"
+
+    @on("tank/{id}/fill")
+    def filled(self, flow: float) -> None:
+        self.flow = flow
+        self.set_point = 25.0
+        self.season = Season.FROST_PROTECTION
+
+    @on("tank/{id}/remove")
+    def removed(self, reason: str) -> None:
+        self.forget()
