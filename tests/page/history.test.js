@@ -119,5 +119,6 @@ promise("the footer's command finds the calls that the page lists, in any time z
     await open(`why/estate/office/zone?since=${minute}&until=${minute}`);
     await page.locator(".call", { hasText: "21.5" }).waitFor();
     const [, words] = (await page.locator("footer code").textContent()).match(/^fogfun (.*) --data /);
+    assert.match(words, /--since \S+ --until /);
     assert.match(estate.run(words.split(" ")), /21\.5/);
 });
