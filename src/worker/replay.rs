@@ -24,6 +24,7 @@ mod questions;
 mod recorded_state;
 mod renames;
 mod report;
+mod results;
 mod routes;
 mod sandbox;
 
@@ -44,7 +45,8 @@ use self::questions::QuestionMatcher;
 use self::recorded_state::{RecordedState, RecordedTimer, States};
 use self::report::is_same_state;
 pub use self::report::{ComparisonSide, DifferentResult, DifferentState, ReplayReport, TruncatedList};
-use self::routes::{ReplayedMessage, RouteComparison};
+use self::results::{ComparedCalls, ResultMatcher};
+use self::routes::RouteComparison;
 use self::sandbox::Sandbox;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::{InvocationMonitor, Worker};
@@ -101,6 +103,9 @@ pub struct Replay<'a, B, N> {
     loaded: BTreeSet<Address>,
     routes: RouteComparison,
     questions: QuestionMatcher,
+    results: ResultMatcher,
+    /// The [cause time](results) of the calls that run now.
+    cause_ms: u64,
     /// The Unix time minus the runtime time of the last entry, in milliseconds.
     offset_ms: i64,
     calls_at_once: u32,
@@ -126,6 +131,8 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             loaded: BTreeSet::new(),
             routes: RouteComparison::default(),
             questions: QuestionMatcher::default(),
+            results: ResultMatcher::default(),
+            cause_ms: 0,
             offset_ms: 0,
             calls_at_once: 0,
             has_begun: false,
@@ -152,6 +159,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         self.handle_before(u64::MAX)?;
         self.pass_time(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
         self.compare_states();
+        self.results.finish(&mut self.report);
         Ok(self.report)
     }
 
@@ -170,6 +178,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         let now_ms = entry.runtime_ms();
         self.offset_ms = entry.unix_ms.wrapping_sub(now_ms).cast_signed();
         self.pass_time(now_ms)?;
+        self.cause_ms = now_ms;
         self.has_begun |= entry.unix_ms >= self.start_unix_ms;
         match entry.event {
             JournalEvent::Baseline(baseline) => self.on_baseline(now_ms, baseline),
@@ -198,6 +207,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             return self.unload(address);
         }
         self.compare_states();
+        self.results.finish(&mut self.report);
         self.sandbox = Sandbox::new((self.new_worker)());
         self.routes = RouteComparison::default();
         self.questions = QuestionMatcher::default();
@@ -304,10 +314,11 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         }
 
         self.past.apply(now_ms, call);
-        self.routes.add_recorded(call);
+        self.routes.add_recorded(call, self.cause_ms);
         self.questions.add_recorded(call);
 
-        self.report.compare(Some(call), &new, has_expired_meanwhile);
+        self.report.note_skipped(call, &new);
+        self.compare_results(Some(call), &new, has_expired_meanwhile);
         self.settle()
     }
 
@@ -329,7 +340,8 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             if !call.is_timer
                 && let Some(turn) = self.routes.take_turn(sender, &call.address, &message.value)
             {
-                if let ReplayedMessage::Taken(new) = turn {
+                self.cause_ms = turn.cause_ms;
+                if let Some(new) = turn.new {
                     self.sandbox.deliver(&call.address, new);
                 }
                 return;
@@ -337,6 +349,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             if self.past.states.contains_key(sender) {
                 self.load(sender);
                 if let Some(timer) = self.past.take_timer(now_ms, call, sender, &message.value) {
+                    self.cause_ms = timer.due_ms;
                     return self.fire_counterpart(&timer, &message);
                 }
             }
@@ -382,6 +395,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         if due_ms > self.sandbox.now_ms() {
             self.calls_at_once = 0;
         }
+        self.cause_ms = due_ms;
         let now_ms = due_ms.max(self.sandbox.now_ms());
         // Both clocks are rounded down, and a timer must not see an earlier time than it was set for.
         let unix_ms = now_ms.saturating_add_signed(self.offset_ms).saturating_add(1);
@@ -427,8 +441,13 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         let due = self.sandbox.find_timer(self.sandbox.now_ms(), &|_, timer| timer.target == *target);
         let is_race = due.is_some() || self.routes.has_rival(sender, target);
         let new = self.run(target)?;
-        self.report.compare(None, new.as_slice(), is_race);
+        self.compare_results(None, new.as_slice(), is_race);
         Ok(())
+    }
+
+    fn compare_results(&mut self, recorded: Option<&RecordedCall>, new: &[RecordedCall], is_race: bool) {
+        let calls = ComparedCalls { recorded, new, cause_ms: self.cause_ms, is_race };
+        self.results.compare(&calls, &mut self.report);
     }
 
     /// Returns the call that has consumed the message for `target`, if one was waiting.

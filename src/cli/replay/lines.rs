@@ -80,8 +80,16 @@ fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
     let sign = if *side == ComparisonSide::Recorded { '-' } else { '+' };
     let counterpart = all
         .iter()
-        .find(|other| other.side != *side && other.unix_ms == *unix_ms && other.address == *address);
-    let result = abridged(&whole_result(different), &counterpart.map(whole_result).unwrap_or_default());
+        .filter(|other| other.side != *side && destination(other) == destination(different))
+        .min_by_key(|other| (other.unix_ms.abs_diff(*unix_ms), other.address != *address));
+    let own_text = whole_result(different);
+    let other_text = counterpart.map(whole_result).unwrap_or_default();
+    let mut result = abridged(&own_text, &other_text);
+    // Otherwise two lines would be equal, although the sender's id is what differs.
+    if own_text == other_text && counterpart.is_some_and(|other| other.address.id() != address.id()) {
+        result = format!("{result} from {address}");
+    }
+
     let from = match (message.topic(), &message.caller) {
         (Some(topic), _) => topic.to_owned(),
         (None, Some(caller)) if *is_timer => format!("a timer of {caller}:"),
@@ -94,6 +102,12 @@ fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
     let value = fit(&typed(&message.value), MESSAGE_CHARS_MAX);
     let race = if *is_race { "   (a race)" } else { "" };
     format!("{sign} {}  {result}   after {from} {value}{race}", span::time(*unix_ms))
+}
+
+/// Returns the topic, or else the egress. A dead letter has neither.
+fn destination(different: &DifferentResult) -> Option<&str> {
+    let output = different.result.as_ref().ok()?;
+    Some(output.published.as_ref().map_or(&output.to, |(topic, _)| topic))
 }
 
 fn whole_result(DifferentResult { address, result, .. }: &DifferentResult) -> String {

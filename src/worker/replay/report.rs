@@ -1,10 +1,8 @@
-//! What a replay has found, and the comparison of results.
+//! What a replay has found, and the comparison of values.
 
-use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
-use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::jiff::Timestamp;
-use fogfun_core::journal::{JournalGap, RecordedCall, RecordedEffect, RecordedOutcome, RecordedOutput};
+use fogfun_core::journal::{JournalGap, RecordedCall, RecordedOutput};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, Builtin};
@@ -77,93 +75,28 @@ impl ReplayReport {
         self.results.count > 0 || self.states.count > 0
     }
 
-    /// Compares a recorded call's results, in order, with the results of the new calls that ran in its place.
-    pub(super) fn compare(&mut self, recorded: Option<&RecordedCall>, new: &[RecordedCall], is_race: bool) {
-        if recorded.is_some_and(|call| call.skipped.is_none()) {
+    /// Notes the records that the new calls have skipped, although the recorded call had handled them.
+    pub(super) fn note_skipped(&mut self, recorded: &RecordedCall, new: &[RecordedCall]) {
+        if recorded.skipped.is_none() {
             new.iter().filter_map(|call| call.skipped.clone()).for_each(|reason| self.skipped.push(reason));
         }
-        let mut unmatched: Vec<_> = new.iter().flat_map(results_of).collect();
-        let mut expected = recorded.map(results_of).unwrap_or_default();
-        // Sort replies before other results on both sides, because a batch that was recorded as one call
-        // lists all its replies first.
-        unmatched.sort_by_key(|(_, result)| !is_reply(*result));
-        expected.sort_by_key(|(_, result)| !is_reply(*result));
-        let mut next = 0;
-        for (call, result) in expected {
-            match unmatched[next..].iter().position(|(_, other)| is_same(result, *other)) {
-                Some(skipped) => {
-                    next += skipped;
-                    let _matched = unmatched.remove(next);
-                    self.same_results += 1;
-                }
-                None => self.add(ComparisonSide::Recorded, call, result, is_race),
-            }
-        }
-        for (call, result) in unmatched {
-            self.add(ComparisonSide::New, call, result, is_race);
-        }
-    }
-
-    fn add(&mut self, side: ComparisonSide, call: &RecordedCall, result: CallResult<'_>, is_race: bool) {
-        let Some((message, unix_us)) = call.messages.last().zip(call.unix_us.last()) else { return };
-        self.results.push(DifferentResult {
-            side,
-            unix_ms: unix_us / 1000,
-            address: call.address.clone(),
-            message: message.clone(),
-            is_timer: call.is_timer,
-            result: result.cloned().map_err(str::to_owned),
-            is_race,
-        });
     }
 }
 
-type CallResult<'a> = Result<&'a RecordedOutput, &'a str>;
-
-fn results_of(call: &RecordedCall) -> Vec<(&RecordedCall, CallResult<'_>)> {
-    let mut results = Vec::new();
-    if let RecordedOutcome::GivenUp(reason) = &call.outcome {
-        results.push((call, Err(reason.as_str())));
+pub(super) fn is_same_output(one: &RecordedOutput, other: &RecordedOutput) -> bool {
+    // An egress may have been renamed.
+    if let (Some(one), Some(other)) = (&one.published, &other.published) {
+        return one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ());
     }
-    for effect in call.effects() {
-        if let RecordedEffect::Output(output) = effect
-            && output.value.typename != OBJECT_ANSWER_TYPENAME
-        {
-            results.push((call, Ok(output)));
-        }
+    // Ignore tickets: they are internal to the asker, and change if the new code asks more questions.
+    if let Some((first, second)) = Question::from_value(&one.value).zip(Question::from_value(&other.value)) {
+        return one.to == other.to && first.text() == second.text();
     }
-    results
-}
-
-fn is_reply(result: CallResult<'_>) -> bool {
-    let id = result.ok().and_then(|output| output.to.strip_prefix(REPLY_TYPE.as_str()));
-    id.is_some_and(|id| id.starts_with('/'))
-}
-
-fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
-    match (one, other) {
-        // An egress may have been renamed.
-        (
-            Ok(RecordedOutput { published: Some(one), .. }),
-            Ok(RecordedOutput { published: Some(other), .. }),
-        ) => one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ()),
-        (Ok(one), Ok(other)) => {
-            // Ignore tickets: they are internal to the asker, and change if the new code asks more questions.
-            if let Some((first, second)) =
-                Question::from_value(&one.value).zip(Question::from_value(&other.value))
-            {
-                return one.to == other.to && first.text() == second.text();
-            }
-            one.to == other.to
-                && one.published == other.published
-                && one.value.typename == other.value.typename
-                && one.value.value.is_some() == other.value.value.is_some()
-                && is_same_content(&one.value.typename, [one.value.bytes(), other.value.bytes()], |_| ())
-        }
-        // Any two dead letters match, because their reasons contain line numbers and the number of attempts.
-        (Err(_), Err(_)) => true,
-        _ => false,
-    }
+    one.to == other.to
+        && one.published == other.published
+        && one.value.typename == other.value.typename
+        && one.value.value.is_some() == other.value.value.is_some()
+        && is_same_content(&one.value.typename, [one.value.bytes(), other.value.bytes()], |_| ())
 }
 
 pub(super) fn is_same_state(one: Option<&StateValue>, other: Option<&StateValue>) -> bool {
@@ -235,34 +168,5 @@ impl<T> TruncatedList<T> {
 impl<T> Default for TruncatedList<T> {
     fn default() -> Self {
         Self { first: Vec::new(), count: 0 }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use fogfun_core::journal::RecordRefusal;
-    use fogfun_core::value::TypedValue;
-
-    use super::*;
-
-    fn call(receivers: &[&str]) -> RecordedCall {
-        let output = |to: &&str| RecordedOutput {
-            to: (*to).to_owned(),
-            value: TypedValue::default(),
-            published: None,
-        };
-        let outcome =
-            RecordedOutcome::Applied(receivers.iter().map(output).map(RecordedEffect::Output).collect());
-        let record = Envelope { caller: None, value: TypedValue::default(), headers: None };
-        let address = Address::new(REPLY_TYPE, "a").unwrap();
-        RecordedCall { outcome, ..RecordedCall::refused(address, record, 0, RecordRefusal::Ignored, "") }
-    }
-
-    #[test]
-    fn the_reply_of_a_batch_may_come_before_the_results_of_earlier_messages() {
-        let reply = format!("{REPLY_TYPE}/1");
-        let mut report = ReplayReport::default();
-        report.compare(Some(&call(&[&reply, "test/out"])), &[call(&["test/out"]), call(&[&reply])], false);
-        assert_eq!((report.same_results, report.results.count), (2, 0));
     }
 }

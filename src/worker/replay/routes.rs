@@ -32,21 +32,28 @@ struct RouteEnds {
 
 #[derive(Default)]
 struct RouteMessages {
-    recorded: VecDeque<TypedValue>,
+    recorded: VecDeque<RecordedMessage>,
     new: VecDeque<TypedValue>,
 }
 
-/// What the new code has in place of a recorded message.
-pub(super) enum ReplayedMessage {
-    Taken(Envelope),
-    Unused,
+struct RecordedMessage {
+    value: TypedValue,
+    cause_ms: u64,
+}
+
+/// The arrival of a recorded message.
+pub(super) struct MessageTurn {
+    /// What the new code has sent in its place.
+    pub new: Option<Envelope>,
+    /// The [cause time](super::results) of the call that sent the recorded message.
+    pub cause_ms: u64,
 }
 
 impl RouteComparison {
-    pub(super) fn add_recorded(&mut self, call: &RecordedCall) {
+    pub(super) fn add_recorded(&mut self, call: &RecordedCall, cause_ms: u64) {
         for SentMessage { target, value, .. } in messages_of(call) {
             let route = self.by_ends.entry(RouteEnds::new(&call.address, target, value)).or_default();
-            route.recorded.push_back(value.clone());
+            route.recorded.push_back(RecordedMessage { value: value.clone(), cause_ms });
         }
     }
 
@@ -65,13 +72,14 @@ impl RouteComparison {
         sender: &Address,
         target: &Address,
         value: &TypedValue,
-    ) -> Option<ReplayedMessage> {
+    ) -> Option<MessageTurn> {
         let ends = RouteEnds::new(sender, target, value);
         let route = self.by_ends.get_mut(&ends)?;
         // An answer may have left with a short ticket, and arrived with the whole one.
         let short = shortened_answer(value);
         let is_it = |recorded| recorded == value || Some(recorded) == short.as_ref();
-        let position = route.recorded.iter().position(is_it)?;
+        let position = route.recorded.iter().position(|recorded| is_it(&recorded.value))?;
+        let cause_ms = route.recorded[position].cause_ms;
         // The earlier messages on this route arrived during a gap in the journal, or the operator dropped
         // them.
         for _ in 0..position {
@@ -81,7 +89,7 @@ impl RouteComparison {
         if route.recorded.is_empty() && route.new.is_empty() {
             self.by_ends.remove(&ends);
         }
-        Some(new.map_or(ReplayedMessage::Unused, |value| ReplayedMessage::Taken(envelope(sender, value))))
+        Some(MessageTurn { new: new.map(|value| envelope(sender, value)), cause_ms })
     }
 
     /// Removes a new message that has no recorded counterpart, and returns it with its target.
@@ -117,7 +125,7 @@ impl RouteMessages {
     fn pass(&mut self) -> Option<TypedValue> {
         let recorded = self.recorded.pop_front()?;
         let is_last_turn = self.new.len() > self.recorded.len();
-        self.new.pop_front_if(|new| is_last_turn || *new == recorded)
+        self.new.pop_front_if(|new| is_last_turn || *new == recorded.value)
     }
 }
 

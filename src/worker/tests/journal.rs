@@ -32,6 +32,7 @@ fn obey(context: &mut Context<'_>, text: &str) -> Result<(), FunctionError> {
         }
         ["cancel"] => context.cancel("t"),
         ["tell", id, text] => context.send(address("test/a", id), text),
+        ["pass", id, text] => context.send(address("test/b", id), text),
         ["rows", count] => (0..count.parse().unwrap()).try_for_each(|row| TABLE.set(context, &row, row)),
         ["count"] => {
             let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
@@ -274,6 +275,39 @@ fn a_message_that_the_new_code_leaves_out_shifts_no_other() {
     }
     play(&mut bench, &[""]);
     assert_eq!(differences(&replay(&mut bench, changed("tell y say 1", ""))), ["-1 at 1"]);
+}
+
+#[test]
+fn a_result_that_moves_to_another_function_is_the_same() {
+    for (old, new, expected) in [
+        ("say 45", "pass x say 45", [].as_slice()),
+        ("pass x say 45", "say 45", &[]),
+        ("after 500 say 45", "pass x after 500 say 45", &[]),
+        ("say 45", "pass x say 46", &["-45 at 1", "+46 at 1"]),
+        ("say 45", "pass x after 1000 say 45", &["-45 at 1", "+45 at 2"]),
+    ] {
+        let mut bench = recorded(&[old, "say 90", ""]);
+        let report = replay(&mut bench, moved(old, new));
+        assert_eq!(differences(&report), expected, "{old} became {new}");
+    }
+}
+
+/// Like [`changed`], but only for records, so that the new code can pass the old message on.
+fn moved(old: &'static str, new: &'static str) -> Module {
+    module(move |context, text| {
+        let is_changed = text == old && context.caller().is_none();
+        obey(context, if is_changed { new } else { text })
+    })
+}
+
+#[test]
+fn a_moved_result_is_the_same_even_if_the_recorded_one_was_late() {
+    let (old, new) = ("after 2000 pass x say alarm", "pass x after 2000 say alarm");
+    let mut bench = recorded(&[old]);
+    bench.now += embassy_time::Duration::from_secs(60);
+    play(&mut bench, &[""]);
+    let report = replay(&mut bench, changed(old, new));
+    assert_eq!((report.same_results, report.results.count), (1, 0));
 }
 
 #[test]
