@@ -11,6 +11,8 @@ of input is answered by a line: `ok`, or what went wrong.
     call SERVICE ENTITY [VALUE]            operates an entity, as its user would
     delete ENTITY                          deletes an entity, as its user would
     reload                                 reloads the integration, which then says that it is online
+    sets ENTITY STATE                      sets the state of an entity that has no integration
+    serves PORT FILE                       starts the REST API on loopback, and writes a token into the file
 """
 
 import asyncio
@@ -19,8 +21,12 @@ import inspect
 import pathlib
 import sys
 import tempfile
+from datetime import timedelta
 
 from homeassistant import bootstrap, config_entries, core, loader
+from homeassistant.auth.const import GROUP_ID_ADMIN
+from homeassistant.auth.models import TOKEN_TYPE_LONG_LIVED_ACCESS_TOKEN
+from homeassistant.components import http
 from homeassistant.helpers import device_registry, entity_registry
 from homeassistant.setup import async_setup_component
 from processes import until_async
@@ -64,6 +70,29 @@ class User:
 
     async def reload(self):
         assert await self.hass.config_entries.async_reload(self.entry.entry_id)
+
+    async def sets(self, entity: str, state: str) -> None:
+        self.hass.states.async_set(entity, state)
+
+    async def serves(self, port: str, token_file: str) -> None:
+        self.hass.config.components.difference_update({"http"})
+        settings = {"http": {"server_host": ["127.0.0.1"], "server_port": int(port)}}
+        assert await async_setup_component(self.hass, "api", settings)
+        # The server waits for the start of Home Assistant, which is over.
+        await self.hass.http.start()
+        # In 2026, Home Assistant restarts after five minutes unless its user confirms these settings.
+        if hasattr(http, "async_get_and_load_store"):
+            store = await http.async_get_and_load_store(self.hass)
+            await store.async_promote_pending()
+
+        owner = await self.hass.auth.async_create_user("owner", group_ids=[GROUP_ID_ADMIN])
+        login = await self.hass.auth.async_create_refresh_token(
+            owner,
+            client_name="FogFun",
+            token_type=TOKEN_TYPE_LONG_LIVED_ACCESS_TOKEN,
+            access_token_expiration=timedelta(days=1),
+        )
+        pathlib.Path(token_file).write_text(self.hass.auth.async_create_access_token(login))
 
     def describe(self, entity):
         state, known = self.hass.states.get(entity), entity_registry.async_get(self.hass).async_get(entity)

@@ -28,7 +28,8 @@ trap finish EXIT
 
 install_2024() {
     python3.11 -m venv "$home"
-    "$home/bin/pip" install --quiet homeassistant==2024.3.3 paho-mqtt==1.6.1 aiohttp-cors==0.7.0 janus==1.0.0
+    # With a later josepy, the web server answers each request with 500.
+    "$home/bin/pip" install --quiet homeassistant==2024.3.3 paho-mqtt==1.6.1 aiohttp-cors==0.7.0 janus==1.0.0 josepy==1.14.0
 }
 install_2026() {
     export PIP_ROOT_USER_ACTION=ignore

@@ -66,6 +66,18 @@ class Recipes(unittest.TestCase):
         for title in ["Energy per day", "A motion light", "An alarm for silent sensors"]:
             self.assertLessEqual(len(block(title, "python").splitlines()), 25, title)
 
+    def test_the_light_goes_on_unless_home_assistant_says_that_it_is_day(self) -> None:
+        harness = harness_of("Home Assistant's entities and services")
+        for sun, expected in [
+            ({"state": "above_horizon", "attributes": {}}, []),
+            ({"state": "below_horizon"}, [{"entity_id": "light.hall"}]),
+            (fogfun.Failed("no answer"), [{"entity_id": "light.hall"}]),
+        ]:
+            harness.publish("contacts/hall", "open")
+            self.assertEqual(values(harness.answer("read", sun)), expected)
+        with harness.downtime(60):
+            self.assertEqual(harness.publish("contacts/hall", "open").asked, [])
+
     def test_energy_adds_up_until_midnight(self):
         steps = [{"energy": 1}, {"energy": 2.2}, {"energy": 2.2}, {"schedule": "midnight"}, None, MIDNIGHT]
         steps += [{"energy": 2.5}, {"energy": 0.1}, {"energy": 0.3}]
