@@ -25,6 +25,17 @@ def code_for_server(heading: str) -> str:
     return insert_before(code, "class Car(", pages.block(PAGE, heading, "py", 1))
 
 
+def with_section(code: str, heading: str) -> str:
+    """Applies both `diff` blocks of this section of the page: the one for the imports, and the code."""
+    for number in (1, 2):
+        lines = pages.block(PAGE, heading, "diff", number).splitlines(keepends=True)
+        old = "".join(line[1:] for line in lines if not line.startswith("+"))
+        new = "".join(line[1:] for line in lines if not line.startswith("-"))
+        assert old in code, f"the page's code lacks {old}"
+        code = code.replace(old, new)
+    return code
+
+
 def insert_before(code: str, place: str, lines: str) -> str:
     """Inserts the lines at each occurrence of `place`, which begins a line."""
     assert f"\n{place}" in code, f"the page's code has no line that begins with `{place}`"

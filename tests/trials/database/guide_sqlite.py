@@ -1,4 +1,4 @@
-"""Tests the guide's code for SQLite: power cuts, times, refused rows, stops, and a file that changes.
+"""Tests the guide's code for SQLite: power cuts, times, refused rows, stops, a changed file, and the report.
 
 `guide` beside it starts it, with the binary as its argument.
 """
@@ -6,15 +6,18 @@
 from __future__ import annotations
 
 import re
+import sqlite3
 import sys
 import time
+from contextlib import closing
 
 from card import Card
-from garage import Garage, code_for_sqlite, insert_before
+from garage import OUTPUT, Garage, code_for_sqlite, insert_before, with_section
 from processes import Bed, claim, until
 
 FILE = "card/garage.db"
 POWER_CUTS = 3
+REPORTED_CARS = 30
 REJECT_WHILE_BROKEN = """\
         if os.path.exists("broken"):
             raise __import__("fogfun").Reject("broken")"""
@@ -134,9 +137,41 @@ def try_clean_stops(garage: Garage, _: Card) -> None:
     claim("after a clean stop, the file alone has all rows, and can be moved or replaced")
 
 
+def try_report(garage: Garage, _: Card) -> None:
+    def end_month() -> None:
+        until("the node serves", garage.is_serving)
+        garage.ask("call", "garage/office", "main", "month_end", "--yes")
+
+    def reports() -> list[tuple[str, str]]:
+        return re.findall(r"The report: (\d+) cars have paid (\d+) cents", garage.log())
+
+    def await_waiting(count: int) -> None:
+        until(
+            f"{count} events wait", lambda: garage.sessions().get(OUTPUT, {}).get("outbox_entries") == count
+        )
+
+    book(garage, "first")
+    with closing(sqlite3.connect(garage.bed.directory / FILE)) as locking:
+        locking.execute("BEGIN EXCLUSIVE")
+        for number in range(REPORTED_CARS):
+            garage.leave(f"car-{number}", 100)
+        await_waiting(REPORTED_CARS)
+        end_month()
+        garage.leave("late", 7)
+        await_waiting(REPORTED_CARS + 2)
+        garage.crash()
+
+    end_month()
+    until("both months are reported", lambda: len(reports()) >= 2)
+    expected = [(str(REPORTED_CARS), str(100 * REPORTED_CARS)), ("1", "7")]
+    assert reports() == expected, f"the reports are {reports()}"
+    claim("each report counts exactly the rows of its month, behind a locked database and through a kill")
+
+
 def main(program: str) -> None:
     code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
-    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops]:
+    code = with_section(code, "A monthly report")
+    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops, try_report]:
         with Bed() as bed, Card(bed, "card") as card:
             bed.run("ip", "link", "set", "lo", "up").check_returncode()
             trial(Garage(bed, program, code, [f"DATABASE={FILE}"]), card)
