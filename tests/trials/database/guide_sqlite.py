@@ -1,4 +1,4 @@
-"""Tests the guide's code for SQLite: power cuts, times, refused rows, stops, a changed file, and the report.
+"""Tests the guide's code for SQLite: power cuts, times, refused rows, stops, files, reports and lookups.
 
 `guide` beside it starts it, with the binary as its argument.
 """
@@ -168,13 +168,33 @@ def try_report(garage: Garage, _: Card) -> None:
     claim("each report counts exactly the rows of its month, behind a locked database and through a kill")
 
 
+def try_lookups(garage: Garage, _: Card) -> None:
+    """Until the table of customers exists, each call fails."""
+
+    def bills() -> list[str]:
+        return re.findall(r"to bill/.*", garage.ask("why", "garage/billing"))
+
+    for car, cents in [("known", 1), ("other", 2), ("known", 3)]:
+        garage.leave(car, cents)
+    garage.crash()
+    until("`status` quotes the error", lambda: "no such table" in garage.ask("status"), pause=0.5)
+
+    sql(garage.bed, "CREATE TABLE customers AS SELECT 'known' AS car, 'Ada' AS name")
+    until("all bills are written", lambda: len(bills()) >= 3)
+    expected = ["known: 1 cents for Ada", "known: 3 cents for Ada", "other: 2 cents for a guest"]
+    assert sorted(bills()) == [f"to bill/{it}" for it in expected], f"the bills are {bills()}"
+    claim("each lookup gives one bill, after failed calls and a kill")
+
+
 def main(program: str) -> None:
     code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
     code = with_section(code, "A monthly report")
-    for trial in [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops, try_report]:
+    code_with_lookups = with_section(code, "Look something up")
+    trials = [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops, try_report]
+    for trial, app in [*((it, code) for it in trials), (try_lookups, code_with_lookups)]:
         with Bed() as bed, Card(bed, "card") as card:
             bed.run("ip", "link", "set", "lo", "up").check_returncode()
-            trial(Garage(bed, program, code, [f"DATABASE={FILE}"]), card)
+            trial(Garage(bed, program, app, [f"DATABASE={FILE}"]), card)
 
 
 if __name__ == "__main__":
