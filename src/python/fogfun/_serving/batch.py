@@ -214,8 +214,9 @@ class Handler:
 
     def function(self, typename: str) -> Any:
         if typename not in self._bound:
-            name = typename.partition("/")[2]
-            keep = f'If you have renamed its class, give it `name="{name}"`. ' if self._classes() else ""
+            # `name=` would leave the messages behind that already wait for the new type.
+            command = f"fogfun state rename {typename} NEW_TYPE"
+            keep = f"If you have renamed its class, run `{command}`. " if self._classes() else ""
             raise LookupError(
                 f"this program has no function {typename}, only {', '.join(sorted(self._bound))}. {keep}"
                 "Correct the name in `targets` or in the sender. Messages already sent to it wait until you"

@@ -11,6 +11,8 @@ from fogfun.testing import Harness
 from statefun import StatefulFunctions, ValueSpec
 from statefun.request_reply_pb2 import ToFunction
 
+from tests.support import DOOR, load
+
 functions = StatefulFunctions()
 
 
@@ -62,6 +64,12 @@ class Module(unittest.TestCase):
         request = ToFunction(invocation={"target": {"namespace": "a", "type": "rom", "id": "x"}})
         with self.assertRaisesRegex(LookupError, "no function a/rom, only .*a/room"):
             Handler(functions).handle_sync(request.SerializeToString(), lambda: False)
+
+    def test_the_type_of_a_renamed_class_gets_the_command_that_moves_its_messages_too(self):
+        request = ToFunction(invocation={"target": {"namespace": "home", "type": "gate", "id": "x"}})
+        with self.assertRaisesRegex(LookupError, "run `fogfun state rename home/gate NEW_TYPE`") as raised:
+            Handler(load(DOOR)).handle_sync(request.SerializeToString(), lambda: False)
+        self.assertNotIn("name=", str(raised.exception))
 
     def test_a_batch_that_the_node_has_given_up_ends(self):
         slow, runs = StatefulFunctions(), []
