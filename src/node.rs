@@ -141,7 +141,7 @@ impl NodeBuilder {
         }
 
         let review = file.complete(Review::default(), &data);
-        review.warnings().for_each(|warning| log::warn!("{warning}"));
+        review.warnings_of_node().for_each(|warning| log::warn!("{warning}"));
         application.edits = file.edits(&review);
         // If the directory is locked, another node runs there, so do not overwrite its stored schema.
         if let Some(declarations) = review.declarations_of_node()

@@ -94,7 +94,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     // that itself, at each reload. If the directory is locked, another node runs there, whose declarations
     // must not be replaced.
     if !is_under_dev() && !admin::is_locked(&data) {
-        review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
+        review.unserved.iter().chain(review.warnings_of_node()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, review.declarations_of_node());
     }
 

@@ -30,6 +30,9 @@ pub(crate) struct Review {
     pub(crate) unserved: Vec<String>,
     /// Warnings about what the code changes since the stored declarations will do to the stored data.
     pub(crate) changes: Vec<String>,
+    /// Those of `changes` for which the alarm of a node has other advice.
+    #[serde(skip)]
+    pub(crate) superseded: Vec<String>,
     /// The stored names that seem renamed since the stored declarations.
     #[serde(skip)]
     pub(crate) suspects: Vec<SuspectedRename>,
@@ -56,6 +59,11 @@ impl Review {
     /// The findings that are only warnings.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
         self.changes.iter().chain(&self.unused_values)
+    }
+
+    /// The warnings that a node logs if it holds the classes whose state seems renamed.
+    pub(crate) fn warnings_of_node(&self) -> impl Iterator<Item = &String> {
+        self.warnings().filter(|warning| !self.superseded.contains(warning))
     }
 
     /// The declarations that a node must store if it holds the classes whose state seems renamed.
@@ -85,6 +93,7 @@ impl Review {
         match compared {
             Ok(comparison) => {
                 self.changes.extend(comparison.warnings);
+                self.superseded = comparison.superseded;
                 self.suspects = comparison.suspects;
                 self.with_held_classes = Some(comparison.to_keep);
             }

@@ -24,9 +24,13 @@ use crate::shape::Structs;
 pub type Rename = BTreeMap<String, String>;
 
 /// What an edit of the code means for the stored data.
+#[derive(Default)]
 pub struct Comparison {
     /// A warning for each edit that harms stored data.
     pub warnings: Vec<String>,
+    /// Those of `warnings` that a node leaves out, because it holds the class. Their remedy would leave the
+    /// messages behind that wait for the new type, so the node's alarm has another.
+    pub superseded: Vec<String>,
     pub suspects: Vec<SuspectedRename>,
     /// The declarations that a node must keep if it holds the classes of `suspects`.
     pub to_keep: String,
@@ -35,7 +39,7 @@ pub struct Comparison {
 /// Compares the declarations that a node has kept with those of the new code. Both texts are JSON.
 pub fn compare(before: &str, now: &str, renames: &[Rename]) -> Result<Comparison, serde_json::Error> {
     if serde_json::from_str::<serde_json::Value>(before)?["version"] != VERSION {
-        return Ok(Comparison { warnings: Vec::new(), suspects: Vec::new(), to_keep: now.to_owned() });
+        return Ok(Comparison { to_keep: now.to_owned(), ..Comparison::default() });
     }
     let edit =
         DeclarationChange { before: &kept::last_run(before)?, now: &serde_json::from_str(now)?, renames };
@@ -49,7 +53,7 @@ pub fn compare(before: &str, now: &str, renames: &[Rename]) -> Result<Comparison
 
     let suspects = edit.suspects();
     let to_keep = edit.with_withdrawn_types(before, edit.to_keep(now, &suspects)?)?;
-    Ok(Comparison { warnings, suspects, to_keep })
+    Ok(Comparison { warnings, superseded: edit.warnings_of_held_classes(&suspects), suspects, to_keep })
 }
 
 struct DeclarationChange<'a> {
@@ -79,6 +83,14 @@ impl DeclarationChange<'_> {
                 warnings
             }
         }
+    }
+
+    fn warnings_of_held_classes(&self, suspects: &[SuspectedRename]) -> Vec<String> {
+        let is_held = |former: &str| {
+            suspects.iter().any(|it| it.name.is_none() && it.function_type == self.present_type(former))
+        };
+        let held = self.before.classes.iter().filter(|(former, _)| is_held(former));
+        held.map(|(former, class)| self.describe_lost_class(former, class)).collect()
     }
 
     /// Warns if no field has the entity of a former field any more. The node cannot withdraw that entity,

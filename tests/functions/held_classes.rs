@@ -81,6 +81,14 @@ fn wait_held(stage: &Stage) -> String {
     stage.says(&["status"])
 }
 
+/// Checks that no line of the log advises only `name=`, which would leave the waiting messages behind.
+fn assert_log_advises_state_rename(stage: &Stage) {
+    wait_until("the log has the alarm", WAIT_MAX, || stage.node.log().contains("state rename"));
+    for line in stage.node.log().lines().filter(|line| line.contains("name=")) {
+        assert!(line.contains("state rename"), "{line}");
+    }
+}
+
 fn run(stage: &Stage, command: &[&str]) {
     let output = stage.node.command(command);
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -147,8 +155,17 @@ fn a_renamed_class_keeps_its_waiting_messages_when_its_states_are_moved() {
     stage.send("plug/north/add", "1");
     let status = wait_held(&stage);
     assert!(status.contains("fogfun state rename home/meter home/plug"), "{status}");
+    assert_log_advises_state_rename(&stage);
     run(&stage, &["state", "rename", "home/meter", "home/plug"]);
     assert_eq!(stage.ask("plug/north/add", "1"), "502");
+}
+
+#[test]
+fn a_program_that_restarts_alone_with_a_renamed_class_gets_the_same_advice() {
+    let Some(stage) = counted() else { return };
+    restart_program_with(&stage, &meter().replace("Meter", "Plug"));
+    wait_held(&stage);
+    assert_log_advises_state_rename(&stage);
 }
 
 #[test]

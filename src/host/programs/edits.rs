@@ -115,7 +115,9 @@ fn compare(file: &Path, data: &Path, at_start: &CodeEdits) -> io::Result<Compari
     let before = read_small_text(&data.join(Declarations::FILE_NAME))?;
     let comparison = edits::compare(&before, &now, &at_start.renames)?;
     if comparison.to_keep != before {
-        comparison.warnings.iter().for_each(|warning| log::warn!("{warning}"));
+        for warning in comparison.warnings.iter().filter(|it| !comparison.superseded.contains(it)) {
+            log::warn!("{warning}");
+        }
         keep(data, &comparison.to_keep);
     }
     Ok(comparison)
