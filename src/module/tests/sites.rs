@@ -199,6 +199,27 @@ fn a_hub_has_room_for_the_sites_of_its_board() {
 }
 
 #[test]
+fn the_queue_of_an_absent_subscriber_has_a_share_of_the_base_unless_the_module_sets_it() {
+    const MIB: u64 = 1 << 20;
+    let queue_bytes_max = |keys: &str, base_bytes: u64| {
+        let board = crate::BoardProfile { base_bytes, ..crate::BoardProfile::named("generic").unwrap() };
+        parse(&listener(keys)).unwrap().with_board(&board).unwrap().listener.unwrap().config.queue_bytes_max
+    };
+    assert_eq!(queue_bytes_max("", 2_048 * MIB), 32 * MIB);
+    assert_eq!(queue_bytes_max("", 512 * MIB), 16 * MIB);
+    assert_eq!(queue_bytes_max("queueBytesMax: 4096", 2_048 * MIB), 4_096);
+    assert_eq!(queue_bytes_max("queueBytesMax: 16777216", 2_048 * MIB), 16 * MIB);
+}
+
+#[test]
+fn a_declared_session_without_a_limit_of_its_own_follows_the_listener() {
+    let sessions = "sessions: [{clientId: a, topics: [t]}, {clientId: b, topics: [t], queueBytesMax: 4096}]";
+    let config = parse(&listener(sessions)).unwrap().listener.unwrap().config;
+    let limits: Vec<_> = config.sessions.iter().map(|session| session.queue_bytes_max).collect();
+    assert_eq!(limits, [None, Some(4_096)]);
+}
+
+#[test]
 fn the_listener_has_the_further_port_only_if_it_is_another() {
     for (keys, ports) in [
         ("true", &[1883][..]),
