@@ -1,12 +1,13 @@
 //! Expands `#[function]`.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
+use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, ImplItem, ImplItemConst, ItemImpl, Result};
 
 use crate::attributes::{TextAndKeys, YamlKeyArguments, entities, last_name, local, place, take};
 use crate::method::Method;
+use crate::reducers::describe_reducers;
 
 /// What the items of an `impl` add to the generated code.
 #[derive(Default)]
@@ -88,9 +89,10 @@ impl GeneratedMembers {
             let text = "`#[function]` needs a plain `impl`, without a trait or generics";
             members.errors.push(Error::new_spanned(&item.self_ty, text));
         }
+        let code = item.to_token_stream();
         for member in &mut item.items {
             let added = match member {
-                ImplItem::Const(constant) => members.add_constant(constant),
+                ImplItem::Const(constant) => members.add_constant(constant, &code),
                 ImplItem::Fn(function) => {
                     Method::read(function, &item.self_ty).map(|method| members.add_method(method))
                 }
@@ -101,7 +103,8 @@ impl GeneratedMembers {
         members
     }
 
-    fn add_constant(&mut self, constant: &mut ImplItemConst) -> Result<()> {
+    /// `code` is the whole `impl`.
+    fn add_constant(&mut self, constant: &mut ImplItemConst, code: &TokenStream) -> Result<()> {
         let class = local("class");
         let ident = &constant.ident;
         let name = ident.unraw().to_string();
@@ -115,7 +118,10 @@ impl GeneratedMembers {
         let declaration = match last_name(&constant.ty).as_str() {
             "Output" | "Service" => quote!(#class.add_egress(Self::#ident, #name, #place, #keys, #entities);),
             "Task" => quote_spanned!(ident.span()=> #class.add_task(Self::#ident);),
-            "Windows" => quote!(#class.add_windows(&Self::#ident, #name, #place);),
+            "Windows" => {
+                let reducers = describe_reducers(code.clone(), ident);
+                quote!(#class.add_windows(&Self::#ident, #name, #place, #reducers);)
+            }
             "PersistedTable" | "PersistedAppendingBuffer" => {
                 quote!(#class.add_table(Self::#ident.stored_name(), #name, #place);)
             }

@@ -7,6 +7,7 @@
 mod attributes;
 mod function;
 mod method;
+mod reducers;
 mod state;
 
 use proc_macro::TokenStream;

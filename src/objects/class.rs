@@ -49,6 +49,8 @@ pub(crate) struct WindowsConstant {
     pub(crate) state: &'static str,
     pub(crate) name: &'static str,
     pub(crate) place: &'static str,
+    /// The code that the object's methods pass to `reduce`, as the macro describes it. Empty if it sees none.
+    pub(crate) reducers: &'static str,
 }
 
 /// A `PersistedTable` or a `PersistedAppendingBuffer`.
@@ -261,8 +263,14 @@ impl Class {
         self.tasks.push((task.name, Box::new(run)));
     }
 
-    pub fn add_windows<A>(&mut self, windows: &Windows<A>, name: &'static str, place: &'static str) {
-        self.windows.push(WindowsConstant { state: windows.name(), name, place });
+    pub fn add_windows<A>(
+        &mut self,
+        windows: &Windows<A>,
+        name: &'static str,
+        place: &'static str,
+        reducers: &'static str,
+    ) {
+        self.windows.push(WindowsConstant { state: windows.name(), name, place, reducers });
     }
 
     pub fn add_table(&mut self, state: &SmolStr, name: &'static str, place: &'static str) {

@@ -54,7 +54,8 @@ pub(crate) struct DeclaredClass {
     pub(crate) windows: BTreeMap<String, bool>,
     /// The result type of each state of windows with `reduce`. Only Rust declares it.
     pub(crate) window_types: BTreeMap<String, Shape>,
-    /// A checksum of the code of each `reduce`, by the state of its windows. Only Python declares it.
+    /// A checksum of the code of each `reduce`, by the state of its windows. Each language has its own
+    /// checksums. Rust has one only for the calls within the object's `#[function]` block.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) reducers: BTreeMap<String, u32>,
     /// The tables and buffers of an object in Rust, by the name of the state that stores each.

@@ -6,7 +6,7 @@ use fogfun_core::admin::objects as for_operator;
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::{Map, Value, json};
 
-use crate::class::{InputKind, Method, Parameter, Role, TableConstant};
+use crate::class::{InputKind, Method, Parameter, Role, TableConstant, WindowsConstant};
 use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, DeclaredTable, Language,
     VERSION,
@@ -40,6 +40,7 @@ fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredCl
         id: class.id.clone(),
         fields: fields.iter().map(|field| (field.state.to_string(), describe_field(field))).collect(),
         tables: class.tables.iter().map(describe_table).collect(),
+        reducers: class.windows.iter().filter_map(describe_reducers).collect(),
         methods: fields.iter().filter_map(describe_setter).collect(),
         ..DeclaredClass::default()
     };
@@ -59,6 +60,11 @@ fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredCl
         }
     }
     declared
+}
+
+fn describe_reducers(windows: &WindowsConstant) -> Option<(String, u32)> {
+    let checksum = crc32c::crc32c(windows.reducers.as_bytes());
+    (!windows.reducers.is_empty()).then(|| (windows.state.to_owned(), checksum))
 }
 
 fn describe_field(field: &StoredField) -> DeclaredField {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a field without `expires` | has its topic, or else has a type that its stored values fit |
 //! | a published field | has its topic in another class |
-//! | windows | has the same kind of result |
+//! | windows | has the same kind of result, and the same code for `reduce` |
 //! | a table or buffer | is a table or buffer, whose types are not declared |
 //! | a class with state | has all its states, all topics of its inputs, or the topic of one of its fields |
 
@@ -144,9 +144,11 @@ impl ClassComparison<'_> {
         let is_alike = |new: &str| {
             let types = before.window_types.get(old).zip(now.window_types.get(new));
             let reducers = before.reducers.get(old).zip(now.reducers.get(new));
+            let has_other_reducer =
+                before.language == now.language && reducers.is_some_and(|(old, new)| old != new);
             before.windows.get(old) == now.windows.get(new)
                 && types.is_none_or(|(old, new)| self.fits(old, new))
-                && reducers.is_none_or(|(old, new)| old == new)
+                && !has_other_reducer
         };
         self.added(&before.windows, &now.windows)
             .filter(|(state, _)| is_alike(state))

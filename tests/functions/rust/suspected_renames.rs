@@ -131,6 +131,44 @@ fn in_rust_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
 }
 
 #[test]
+fn in_rust_windows_with_a_new_name_are_suspected_only_if_their_reduce_is_the_same() {
+    macro_rules! reducing {
+        ($constant:ident, $name:literal, $($reducer:tt)*) => {
+            class!("home/meter" {}
+                const $constant: Windows<u32> = Windows::tumbling($name, std::time::Duration::from_secs(3_600));
+                #[on("in/{id}")]
+                fn pulse(&self, cx: &mut Cx<Self>) -> Result<()> {
+                    Ok(Self::$constant.reduce(cx, $($reducer)*)?)
+                }
+                #[on_window(Self::$constant)]
+                fn closed(&self, _: Window<u32>) {}
+            )
+        };
+    }
+    let hours = reducing!(HOURS, "hours", |sum| *sum += 1);
+    for (now, expected) in [
+        (reducing!(HOURS, "long", |sum| *sum += 1), "hours>long"),
+        (
+            reducing!(LONG, "long", |total: &mut u32| {
+                *total += 1;
+            }),
+            "hours>long",
+        ),
+        (reducing!(HOURS, "long", |sum| *sum += 2), ""),
+        (reducing!(HOURS, "long", |sum| *sum |= 1), ""),
+        (reducing!(HOURS, "hours", |sum| *sum += 2), ""),
+    ] {
+        assert_eq!(suspects(&hours, &now, &[]), expected, "{now}");
+    }
+
+    // The checksums of two languages cannot be compared.
+    let mut in_python: Value = serde_json::from_str(&hours).unwrap();
+    in_python["classes"]["home/meter"]["language"] = "python".into();
+    let rewritten = reducing!(HOURS, "long", |sum| *sum += 2);
+    assert_eq!(suspects(&in_python.to_string(), &rewritten, &[]), "hours>long");
+}
+
+#[test]
 fn a_rename_that_the_module_declares_is_not_suspected() {
     let total = class!("home/meter" { total: i64 });
     let rename = |spec: Value| -> Rename { serde_json::from_value(spec).unwrap() };
