@@ -64,7 +64,7 @@ fn bound_name(pattern: &Pat) -> Option<&Ident> {
 }
 
 /// Joins the tokens of `code`, with `_` for `parameter`. The blanks in a stream's own text depend on the
-/// compiler's version, and `rustfmt` adds or removes braces, commas and semicolons when a line's length changes.
+/// compiler's version. Brackets, commas and semicolons are left out, because `rustfmt` may add some.
 fn words(code: TokenStream, parameter: Option<&Ident>) -> String {
     let mut text = String::new();
     let mut follows_dot = false;
