@@ -16,10 +16,32 @@ fn in_python() -> Specification {
 
 #[test]
 fn the_keys_of_an_egress_to_a_url_are_refused() {
-    for key in ["url: 'http://h/'", "format: json", "headers: {a: b}", "refused: [400]", "answers: true"] {
+    for key in ["url: 'http://h/'", "format: json", "headers: {a: b}", "refused: [400]", "requestsMax: 2"] {
         let error = parse(&OUTPUT.replace("a/write", &format!("a/write, {key}"))).unwrap_err();
         assert!(error.contains("unknown key") && error.contains("in an output to a function"), "{error}");
     }
+}
+
+#[test]
+fn a_function_with_an_answer_has_no_key_of_results() {
+    let asked = |key: &str| parse(&OUTPUT.replace("a/write", &format!("a/write, answers: true, {key}")));
+    asked("requestsMax: 2, rate: 5/s").unwrap();
+    for key in ["batch: 2", "timeout: 5 s", "giveUpAfter: 1 h", "url: 'http://h/'"] {
+        let error = asked(key).unwrap_err();
+        assert!(error.contains("unknown key") && error.contains("in a function with an answer"), "{error}");
+    }
+}
+
+#[test]
+fn a_function_with_an_answer_must_be_bound_and_cannot_move_to_flink_in_python() {
+    let documents = format!("{}{ENDPOINT}", OUTPUT.replace("a/write", "a/write, answers: true"));
+    let error = Application::link(Module::new(), parse(&documents).unwrap()).unwrap_err().to_string();
+    assert!(error.contains("no `Output` of the application has the function `a/write`"), "{error}");
+
+    let module = PythonApp::document("app.py");
+    let in_python = parse(&UserDocumentFacts::from_text(&module).join(&module, &documents)).unwrap();
+    let obstacles = in_python.incompatibilities_in_documents();
+    assert!(obstacles.len() == 1 && obstacles[0].ends_with("ask a web service instead"), "{obstacles:?}");
 }
 
 #[test]
