@@ -332,11 +332,30 @@ struct Till {}
 impl Till {
     #[egress(batch = 50)]
     const BOOKS: Output<i64> = Output::to("shop/books", append);
+    const PRICE: Service<i64, i64> = Service::to("shop/price", price_of);
 
     #[on_request]
     fn sell(&self, cx: &mut Cx<Self>, cents: i64) {
         cx.publish(Self::BOOKS, cents);
     }
+
+    #[on_request]
+    fn scan(&self, cx: &mut Cx<Self>, code: i64) {
+        cx.ask(Self::PRICE.with(code), HOUR, cx.me().priced());
+    }
+
+    #[then]
+    fn priced(&self, cx: &mut Cx<Self>, cents: Answer<i64>) -> Result {
+        cx.publish(Self::BOOKS, cents?);
+        Ok(())
+    }
+}
+
+/// Notes its call among the sales, and blocks as `append` does.
+fn price_of(code: Delivery<i64>) -> Result<i64> {
+    let cents = 100 * code.value;
+    append(vec![code])?;
+    Ok(cents)
 }
 
 /// Appends the sales to a file in `FOLDER`, and then blocks while that folder has a file `hang`.

@@ -1,6 +1,7 @@
 //! Functions in other processes, `fogfun dev`, the examples and the demo.
 
 mod agreement;
+mod asked_functions;
 mod calls;
 mod classes;
 mod clocks;

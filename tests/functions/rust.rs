@@ -1,5 +1,6 @@
 //! Promise: objects in Rust do what classes in Python do, and store the same.
 
+mod asked_functions;
 mod crates;
 mod daily_timer;
 mod deliveries;
