@@ -6,11 +6,12 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use super::asked_functions::CUSTOMERS;
 use super::stage::{Stage, python};
 use crate::support::mosquitto::free_port;
 use crate::support::node::WAIT_MAX;
@@ -280,7 +281,14 @@ fn start_proxy(port: u16, bytes_max: Arc<AtomicUsize>) -> u16 {
 }
 
 fn pass_request(mut client: &TcpStream, port: u16, bytes_max: usize) -> io::Result<()> {
-    let mut reader = BufReader::new(client);
+    let (head, body) = read_request(&mut BufReader::new(client))?;
+    if body.len() > bytes_max {
+        return client.write_all(b"HTTP/1.1 413 Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+    }
+    client.write_all(&response_of(port, &head, &body)?)
+}
+
+fn read_request(reader: &mut BufReader<&TcpStream>) -> io::Result<(String, Vec<u8>)> {
     let mut head = String::new();
     let mut length = 0;
     for line in reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
@@ -289,12 +297,62 @@ fn pass_request(mut client: &TcpStream, port: u16, bytes_max: usize) -> io::Resu
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    if length > bytes_max {
-        return client.write_all(b"HTTP/1.1 413 Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
-    }
+    if head.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok((head, body)) }
+}
+
+fn response_of(port: u16, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut replica = TcpStream::connect(("127.0.0.1", port))?;
-    replica.write_all(&[head.as_bytes(), b"connection: close\r\n\r\n", &body].concat())?;
-    io::copy(&mut replica, &mut client).map(drop)
+    replica.write_all(&[head.as_bytes(), b"connection: close\r\n\r\n", body].concat())?;
+    let mut response = Vec::new();
+    replica.read_to_end(&mut response)?;
+    Ok(response)
+}
+
+#[test]
+fn a_question_whose_first_call_a_proxy_has_lost_does_not_count_as_rejected() {
+    for instead in ["HTTP/1.1 504 Gateway Timeout\r\ncontent-length: 0\r\n\r\n", ""] {
+        let Some((mut stage, python)) = Stage::with_app(CUSTOMERS).zip(python()) else { return };
+        let mut replicas = [Replica::new(&stage)];
+        let mut command = Command::new(python);
+        replicas[0].start_as(command.args(["-m", "fogfun", "app.py"]).env("FOGFUN", FOGFUN));
+        replicas[0].port = start_losing_proxy(replicas[0].port, instead);
+        start_node(&mut stage, &replicas);
+
+        assert_eq!(stage.ask("charger/a/look", "stranger 600"), "unknown, None: unknown tag", "{instead}");
+        assert_eq!(replicas[0].read("calls").lines().count(), 2);
+        assert_eq!(stage.ask("charger/a/look", "stranger 600"), "rejected, None: unknown tag");
+    }
+}
+
+/// Starts a proxy that keeps its connections open, and returns its port. It passes the first call of an asked
+/// function on, but then sends `instead` of the response, and closes that connection.
+fn start_losing_proxy(port: u16, instead: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let own_port = listener.local_addr().unwrap().port();
+    let has_lost = Arc::new(AtomicBool::new(false));
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let has_lost = Arc::clone(&has_lost);
+            std::thread::spawn(move || pass_or_lose(&client, port, instead, &has_lost));
+        }
+    });
+    own_port
+}
+
+fn pass_or_lose(mut client: &TcpStream, port: u16, instead: &str, has_lost: &AtomicBool) -> io::Result<()> {
+    const CLOSE: &[u8] = b"connection: close\r\n";
+    let mut reader = BufReader::new(client);
+    loop {
+        let (head, body) = read_request(&mut reader)?;
+        let mut response = response_of(port, &head, &body)?;
+        if head.contains("fogfun-unrepeatable") && !has_lost.swap(true, Ordering::Relaxed) {
+            return client.write_all(instead.as_bytes());
+        }
+        if let Some(at) = response.windows(CLOSE.len()).position(|bytes| bytes == CLOSE) {
+            response.drain(at..at + CLOSE.len());
+        }
+        client.write_all(&response)?;
+    }
 }
 
 #[test]

@@ -1,15 +1,19 @@
 //! Finds, probes and calls the [replicas](fogfun_http::replicas): servers that run a module's programs.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::remote::call::{AttemptFailure, CallAttempt, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{
+    AttemptFailure, AttemptFailureKind, CallAttempt, CallKind, CallOutcome, EndpointIndex,
+};
 use fogfun_core::remote::config::TransportSettings;
 use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_http::replicas::{ReplicaSettings, wire};
 use fogfun_module::Specification;
 use fogfun_supervisor::{ProbeResult, ReplicaUrls};
+use hyper::StatusCode;
 
 use super::{ConnectionSettings, HttpClient, exchange};
 use crate::connections::dial;
@@ -67,8 +71,23 @@ impl HttpClient {
         let Some(ReplicaClientSettings { settings, route }) = &self.shared.replicas else {
             unreachable!("only a module with replicas has peers")
         };
-        let request = || wire::request(&settings.credentials, &peer.named, call);
+        let is_unrepeatable = call.is_some_and(|call| call.kind == CallKind::Unrepeatable);
+        let was_sent = Cell::new(false);
+        let request = || {
+            // The client repeats a request whose reused connection has broken, but the call may have run.
+            if was_sent.replace(true) && is_unrepeatable {
+                return Err(AttemptFailure::new(AttemptFailureKind::Broken, "the connection was closed"));
+            }
+            wire::request(&settings.credentials, &peer.named, call)
+        };
         let response = exchange::fetch(&self.shared, route, &peer.url, &request, bytes_max).await?;
+
+        // A proxy also sends these statuses after it has passed the call on. They would count as an
+        // unreachable replica, and the supervisor would then repeat the call.
+        let status = response.status();
+        if is_unrepeatable && status.is_server_error() && status != StatusCode::SERVICE_UNAVAILABLE {
+            return Err(AttemptFailure::new(AttemptFailureKind::Broken, format!("a proxy answers {status}")));
+        }
         Ok(wire::read_response(&response))
     }
 }
