@@ -14,6 +14,7 @@
 //! [`violations`](Simulation::violations) lists other broken invariants: outputs before their commit,
 //! concurrent invocations of an address, and memory beyond its bound.
 
+mod asked_functions;
 mod boards;
 mod cables;
 mod clocks;
@@ -49,6 +50,7 @@ mod wear;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use asked_functions::{AskedRoutes, AskedStep};
 use boards::SimBoard;
 use bytes::Bytes;
 use cables::ClusterNetwork;
@@ -143,6 +145,7 @@ pub struct Simulation {
     kafka: KafkaRoutes,
     web: WebRoutes,
     deliveries: DatabaseRoutes,
+    asked: AskedRoutes,
     listener: ListenerNetwork,
     clients: Vec<(u64, Client)>,
     endpoint: Option<Endpoint>,
@@ -255,6 +258,7 @@ enum Event {
     Kafka(KafkaRequest),
     Web(Box<WebRequest>),
     Delivery(Box<DeliveryStep>),
+    Asked(Box<AskedStep>),
     /// The device with this index connects to the listener.
     DeviceDials(usize),
     FromBroker {
@@ -293,6 +297,7 @@ impl Simulation {
             kafka: KafkaRoutes::default(),
             web: WebRoutes::default(),
             deliveries: DatabaseRoutes::default(),
+            asked: AskedRoutes::default(),
             listener: ListenerNetwork::default(),
             clients: Vec::new(),
             endpoint: None,
@@ -463,6 +468,7 @@ impl Simulation {
             Event::Kafka(request) => self.handle_kafka(request),
             Event::Web(request) => self.handle_web_request(*request),
             Event::Delivery(step) => self.handle_delivery_step(*step),
+            Event::Asked(step) => self.handle_asked_step(*step),
             Event::FromBroker { link, bytes } => {
                 self.pass_to_device(link, &bytes);
                 self.take_from_broker(link, bytes);

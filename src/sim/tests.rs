@@ -556,6 +556,12 @@ fn each_question_has_one_true_answer_whatever_fails() {
 }
 
 #[test]
+fn each_question_to_a_function_has_one_true_answer_whatever_fails() {
+    holds(1, Workload::AskedFunctions, seeds(40));
+    holds(3, Workload::AskedFunctions, seeds(12));
+}
+
+#[test]
 fn a_second_answer_to_a_question_is_found_by_a_seed_that_passes_without() {
     found_and_passes_without(
         |seed| SimulationCase::planted(seed, PlantedMistake::DeletesQuestionLate),

@@ -100,10 +100,12 @@ pub enum Workload {
     Database,
     /// A door beside meters whose results outrun a broker, a web service, a function or Kafka.
     SlowPeers,
+    /// Questions to a function of the application, and their answers.
+    AskedFunctions,
 }
 
 impl Workload {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -124,6 +126,7 @@ impl Workload {
         Self::Order,
         Self::Database,
         Self::SlowPeers,
+        Self::AskedFunctions,
     ];
 
     pub fn name(self) -> &'static str {
@@ -148,6 +151,7 @@ impl Workload {
             Self::Order => "order",
             Self::Database => "database",
             Self::SlowPeers => "slow-peers",
+            Self::AskedFunctions => "asked-functions",
         }
     }
 
@@ -161,7 +165,7 @@ impl Workload {
             Self::Counting => 150,
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
-            Self::SlowPeers => 40,
+            Self::SlowPeers | Self::AskedFunctions => 40,
             Self::Growth | Self::Damage => 100,
             Self::Order | Self::Database => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
@@ -270,7 +274,8 @@ impl SimulationCase {
             Workload::Listener => listener::run(self, recorder),
             Workload::Lamps => lamps::run(self, recorder),
             Workload::Http => http::run(self, recorder),
-            Workload::Questions => questions::run(self, recorder),
+            Workload::Questions => questions::of_service(self, recorder),
+            Workload::AskedFunctions => questions::of_function(self, recorder),
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
             Workload::Bursts => bursts::run(self, recorder),

@@ -10,7 +10,7 @@ use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_engine::RoutedInput;
 use fogfun_engine::coordinator::CoordinatorInput;
-use fogfun_http::egress::{AbortRequest, DeliveryCall};
+use fogfun_http::egress::{AbortRequest, DeliveryCall, QuestionCall};
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::fake_broker::{BrokerInput, BrokerOutput};
 use fogfun_mqtt::listener::io::SocketCommand;
@@ -171,9 +171,14 @@ impl Simulation {
             }
             ShellRequest::DriverMessage { message, .. }
                 if message.get::<FunctionsMovedNotice>().is_some() => {}
-            // The request may have reached the server, which then handles it.
-            ShellRequest::DriverMessage { message, .. } if message.get::<AbortRequest>().is_some() => {}
             ShellRequest::DriverMessage { connector, message } => {
+                // A request may have reached its server, which then handles it.
+                if let Some(AbortRequest(number)) = message.get() {
+                    return self.abort_asked_call(board, connector, *number);
+                }
+                if let Some(call) = message.get::<QuestionCall>() {
+                    return self.start_asked_call(board, connector, call);
+                }
                 if let Some(call) = message.get::<DeliveryCall>() {
                     return self.start_delivery(board, connector, call);
                 }

@@ -155,6 +155,7 @@ impl HashBuffer {
             }
             Event::Web(request) => self.text(request),
             Event::Delivery(step) => self.text(step),
+            Event::Asked(step) => self.text(step),
             Event::Replica { replica, life, event } => {
                 self.numbers([43, *replica as u64, *life]);
                 self.program(event);

@@ -1,4 +1,5 @@
-//! Questions to a web service, while the service is slow, forgets and answers garbage.
+//! Questions to a web service, while the service is slow, forgets and answers garbage. Or questions to a
+//! function that charges that service, while the function fails and hangs.
 //!
 //! Each record makes its id ask with a new number as the ticket, and the id publishes each answer. Every
 //! ticket must have exactly one answer. A result must be the server's answer to that very question, the
@@ -10,7 +11,7 @@ use std::time::Duration as StdDuration;
 use embassy_time::Duration;
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use fogfun_core::function::{Answer, Context, FunctionError, Handlers, PersistedValue};
-use fogfun_core::value::TypeName;
+use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
@@ -20,7 +21,33 @@ use crate::client::Client;
 use crate::counting::linked;
 use crate::simulation::{RecentEvents, Simulation};
 
-pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Result<Simulation, String> {
+pub(super) fn of_service(
+    case: &SimulationCase,
+    recorder: Option<RecentEvents>,
+) -> Result<Simulation, String> {
+    run(case, recorder, Module::new(), "url: 'http://web/charges/{caller.id}', format: text, timeout: 2 s")
+}
+
+pub(super) fn of_function(
+    case: &SimulationCase,
+    recorder: Option<RecentEvents>,
+) -> Result<Simulation, String> {
+    // The module must bind the function, but the simulator takes its place.
+    let never_run = |_: &TypedValue| -> Result<TypedValue, FunctionError> {
+        unreachable!("the simulator calls no asked function")
+    };
+    let requests_max = if case.seed.is_multiple_of(2) { 1 } else { 4 };
+    let keys = format!("function: sim/bank, requestsMax: {requests_max}");
+    run(case, recorder, Module::new().operation("sim/bank", never_run), &keys)
+}
+
+/// `bank_keys` are the keys of the asked egress that depend on its kind.
+fn run(
+    case: &SimulationCase,
+    recorder: Option<RecentEvents>,
+    module: Module,
+    bank_keys: &str,
+) -> Result<Simulation, String> {
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0xa5c);
     let mut plan = case.plan(case.seed ^ 0xa5c);
     if case.manner != FaultSelection::Swarm {
@@ -29,9 +56,10 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     }
     let mut subscriber = Client::connect("subscriber");
     subscriber.subscribe("out/#");
-    let module = Module::new().bind(ORDER, Handlers::new().on(ask).on_answer(&BANK, publish));
+    let module = module.bind(ORDER, Handlers::new().on(ask).on_answer(&BANK, publish));
+    let yaml = MODULE.replace("BANK_KEYS", bank_keys);
     let clients = vec![Client::connect("publisher"), subscriber];
-    let mut simulation = Simulation::new(plan, linked(module, MODULE), clients);
+    let mut simulation = Simulation::new(plan, linked(module, &yaml), clients);
     simulation.set_recorder(recorder);
     simulation.web_server().refuses = Some(BAD);
     if !simulation.run_until_subscribed() {
@@ -120,7 +148,7 @@ spec:
     - {topic: 'in/{id}', qos: 2, format: text, targets: [sim/order]}
 ---
 kind: fogfun.http.v1/egress
-spec: {id: sim/bank, url: 'http://web/charges/{caller.id}', format: text, timeout: 2 s, answers: true}
+spec: {id: sim/bank, BANK_KEYS, answers: true}
 ---
 kind: fogfun.mqtt.v1/egress
 spec: {id: sim/out, address: mqtt://broker, topic: 'out/{caller.id}', format: text, qos: 2}
