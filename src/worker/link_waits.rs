@@ -26,6 +26,8 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) enum LinkWaits {
     #[default]
     Idle,
+    /// A replay has no links, so it fires a timer where the journal says that the node has fired it.
+    Replaying,
     Checking {
         due: Instant,
     },
@@ -47,7 +49,7 @@ struct SearchPage {
 impl LinkWaits {
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         match self {
-            Self::Idle => None,
+            Self::Idle | Self::Replaying => None,
             Self::Checking { due } | Self::Searching { due, .. } => Some(*due),
         }
     }

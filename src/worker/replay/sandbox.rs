@@ -26,6 +26,7 @@ use crate::delayed::{DelayedMessage, TimerKey};
 use crate::epochs::EpochTracker;
 use crate::instances::{InstanceIndex, SchedulingState};
 use crate::io::{ShellRequest, WorkerOutput};
+use crate::link_waits::LinkWaits;
 use crate::{InvocationMonitor, Worker};
 
 pub(super) struct Sandbox<B, N> {
@@ -37,6 +38,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     pub(super) fn new(mut worker: Box<Worker<B, N>>) -> Self {
         worker.epochs = EpochTracker::after(Epoch(0), worker.config.limits.epoch_bytes);
         worker.journal.start();
+        worker.link_waits = LinkWaits::Replaying;
         worker.connectors.set_features(DataFeatures::ALL);
         Self { worker, now: Instant::MIN }
     }

@@ -39,12 +39,16 @@ fn a_replay_waits_where_the_recorded_windows_have_waited() {
     node.0.reconnect();
     assert_eq!(node.wait(60), ["hour 2"]);
 
-    // The node fires this window's timer before it is due.
+    // The node fires this window's timer before it is due, but after other calls.
     node.handle(&["hours 126"]);
     node.0.cut();
     node.pass_minutes(70);
+    for _ in 0..3 {
+        node.handle(&["bill"]);
+        node.pass_minutes(3);
+    }
     node.0.reconnect();
-    assert_eq!(node.wait(4), ["hour 3"]);
+    assert_eq!(node.wait(4), ["bill 2", "bill 2", "bill 2", "hour 3"]);
 
     let bench = &mut node.0.bench;
     let (application, limits) = (Arc::clone(&bench.application), bench.limits.clone());
