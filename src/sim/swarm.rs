@@ -196,7 +196,7 @@ pub fn plan(seed: u64, without: &BTreeSet<Trouble>) -> SimulationPlan {
             messages_max: 100_000,
             dead_letters_max: 10_000,
             dead_letter_bytes_max: 16 * 1024 * 1024,
-            dead_letter_share_bytes: 0,
+            dead_letter_share_bytes: 256 * 1024 * 1024,
             backlog_bytes_max: 16 * 1024 * 1024,
             attempts_max: 3,
             backoff_min: StdDuration::from_millis(1),

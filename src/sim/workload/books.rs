@@ -413,7 +413,7 @@ impl Scenario {
         };
         let mut plan = self.plan.clone();
         if self.garbage {
-            plan.limits.dead_letters_max = DEAD_LETTERS_FEW;
+            leave_little_room_for_dead_letters(&mut plan);
         }
         // After a restart, a board relies on its wall clock to know how long ago it was recovered.
         plan.faults.clock_jumps &= !self.errs && !self.begins_anew;
@@ -580,8 +580,28 @@ const SAVE_AGE: Duration = Duration::from_secs(2);
 const FLOOD_RECORDS: u64 = 4;
 /// A small bound for a dead-letter group.
 const DEAD_LETTERS_FEW: usize = 4;
+/// A small floor for a dead-letter group, which holds a few more letters than its index in memory.
+const DEAD_LETTER_FLOOR_BYTES_FEW: usize = 768;
+/// A small share for all dead letters of a worker, which is less than the floors of three groups.
+const DEAD_LETTER_SHARE_BYTES_FEW: u64 = 2_048;
 /// Records that a short queue of the broker holds.
 const QUEUE_FEW: usize = 8;
+
+/// Lets only a few dead letters fit into memory, so that their index is stored. The seed draws whether all of
+/// them fit into their share, whether some do, or whether there is no share, as beside an older board.
+fn leave_little_room_for_dead_letters(plan: &mut SimulationPlan) {
+    let mut random = fastrand::Rng::with_seed(plan.seed ^ 0xdead1e77);
+    let limits = &mut plan.limits;
+    limits.dead_letters_max = DEAD_LETTERS_FEW;
+    match random.u8(0..4) {
+        0 => limits.dead_letter_share_bytes = 0,
+        1 => {}
+        _ => {
+            limits.dead_letter_bytes_max = DEAD_LETTER_FLOOR_BYTES_FEW;
+            limits.dead_letter_share_bytes = DEAD_LETTER_SHARE_BYTES_FEW;
+        }
+    }
+}
 
 pub(super) fn status(simulation: &mut Simulation) -> Vec<AdminReply> {
     simulation.ask_workers(&AdminRequest::Status)

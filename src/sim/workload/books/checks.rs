@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
+use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, DeadLetterSummary};
 use fogfun_mqtt::config::Qos;
 
 use super::arrivals::TopicArrivals;
@@ -23,7 +23,11 @@ impl Scenario {
         if simulation.posts_open() > 0 {
             return Err(format!("{} posted records have no answer", simulation.posts_open()));
         }
-        let mut dead = dead_letters(simulation)?;
+        let letters = dead_letters(simulation)?;
+        let groups = dead_letter_groups(simulation)?;
+        check_index(&letters, &groups)?;
+
+        let mut dead = count_dead_letters(letters)?;
         if let (Qos::AtLeastOnce, Some(dead), Some(count)) =
             (self.qos_in, dead.counts.get_mut(OVERSIZED.0), published.counts.get(OVERSIZED.0))
         {
@@ -35,7 +39,7 @@ impl Scenario {
         for (id, count) in &mut counts {
             *count -= dead.counts.get(id).copied().unwrap_or(0);
         }
-        self.check_dropped(simulation, published, &dead, &mut counts)?;
+        self.check_dropped(simulation, published, &dead, &count_dropped(groups), &mut counts)?;
         if self.restores {
             let counts = remembered(simulation, counts, forgotten)?;
             self.check_counts(simulation, &counts)
@@ -53,9 +57,9 @@ impl Scenario {
         simulation: &mut Simulation,
         published: &PublishedCounts,
         dead: &PublishedCounts,
+        dropped: &BTreeMap<String, i64>,
         counts: &mut BTreeMap<String, i64>,
     ) -> Result<(), String> {
-        let dropped = dropped_dead_letters(simulation)?;
         let garbage = dead.garbage + dropped.get("sim/in").copied().unwrap_or(0);
         // The ingress cannot deduplicate unreadable records.
         let has_repeats = self.qos_in == Qos::AtLeastOnce;
@@ -201,28 +205,50 @@ fn remembered(
     Ok(found)
 }
 
-/// Counts dropped dead letters by function type, ingress or egress.
-fn dropped_dead_letters(simulation: &mut Simulation) -> Result<BTreeMap<String, i64>, String> {
-    let mut dropped = BTreeMap::new();
+fn dead_letters(simulation: &mut Simulation) -> Result<Vec<DeadLetterEntry>, String> {
+    let letters = DeadLetterFilter::default();
+    match simulation.ask(&AdminRequest::DeadLetterList { letters, after: None, entries_max: u32::MAX }) {
+        Some(AdminReply::DeadLetters { letters, .. }) => Ok(letters),
+        _ => Err("the request for dead letters got no answer".to_owned()),
+    }
+}
+
+/// Returns the groups of dead letters of all workers.
+fn dead_letter_groups(simulation: &mut Simulation) -> Result<Vec<DeadLetterSummary>, String> {
+    let mut groups = Vec::new();
     for answer in status(simulation) {
         let AdminReply::Status(status) = answer else {
             return Err(format!("{answer:?} is no status"));
         };
-        for pile in status.dead_letter_piles {
-            *dropped.entry(pile.of).or_default() += i64::try_from(pile.dropped).unwrap_or(i64::MAX);
-        }
+        groups.extend(status.dead_letter_piles);
     }
-    Ok(dropped)
+    Ok(groups)
+}
+
+/// Checks that the index, from which `groups` come, agrees with the stored letters.
+fn check_index(letters: &[DeadLetterEntry], groups: &[DeadLetterSummary]) -> Result<(), String> {
+    let indexed: u64 = groups.iter().map(|group| group.letters).sum();
+    if indexed != letters.len() as u64 {
+        return Err(format!("{} dead letters are stored, but the index has {indexed}", letters.len()));
+    }
+    match groups.iter().find(|group| group.letters > 0 && group.newest.is_none()) {
+        Some(group) => Err(format!("the index does not lead to the newest dead letter of {group:?}")),
+        None => Ok(()),
+    }
+}
+
+/// Counts dropped dead letters by function type, ingress or egress.
+fn count_dropped(groups: Vec<DeadLetterSummary>) -> BTreeMap<String, i64> {
+    let mut dropped = BTreeMap::new();
+    for group in groups {
+        *dropped.entry(group.of).or_default() += i64::try_from(group.dropped).unwrap_or(i64::MAX);
+    }
+    dropped
 }
 
 /// Counts the dead letters of counters, egress and ingress. A mirror's dead letter is an error.
-fn dead_letters(simulation: &mut Simulation) -> Result<PublishedCounts, String> {
-    let letters = DeadLetterFilter::default();
-    let question = AdminRequest::DeadLetterList { letters, after: None, entries_max: u32::MAX };
+fn count_dead_letters(letters: Vec<DeadLetterEntry>) -> Result<PublishedCounts, String> {
     let mut dead = PublishedCounts::default();
-    let Some(AdminReply::DeadLetters { letters, .. }) = simulation.ask(&question) else {
-        return Err("the request for dead letters got no answer".to_owned());
-    };
     for letter in letters {
         match (letter.function_type.as_str(), letter.kind.as_str()) {
             ("sim/counter", _) => *dead.counts.entry(letter.id).or_default() += 1,
