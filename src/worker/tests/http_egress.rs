@@ -23,6 +23,7 @@ use serde_json::json;
 use super::bench::*;
 use crate::io::{Broadcast, ConnectorIndex, ShellRequest, WorkerInput};
 
+mod asked_function;
 mod overload;
 mod parameters;
 mod points;

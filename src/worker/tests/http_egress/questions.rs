@@ -14,12 +14,12 @@ use super::*;
 use crate::channels::join;
 
 pub(super) const ASKED: &str = "url: 'http://web/{caller.id}', format: text, answers: true";
-const TIMEOUT_MS: u64 = 60_000;
+pub(super) const TIMEOUT_MS: u64 = 60_000;
 const HEARD: PersistedValue<String> = PersistedValue::new("heard");
 const OTHER: TypeName = TypeName::from_static("test/other");
 
 /// Asks with each text as value and ticket, and notes the answers in a state, which a crash rolls back.
-fn asking() -> Module {
+pub(super) fn asking() -> Module {
     fn ask(context: &mut Context<'_>, text: String) -> Result<(), FunctionError> {
         match text.as_str() {
             "plain" => context.egress(&WEB, text),
