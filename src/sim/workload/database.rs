@@ -114,7 +114,7 @@ fn count(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Function
 }
 
 /// The module must bind the function of each output, but the simulated database takes its place.
-fn never_run(_: &TypedValue) -> Result<TypedValue, FunctionError> {
+pub(super) fn never_run(_: &TypedValue) -> Result<TypedValue, FunctionError> {
     unreachable!("the simulator calls no function of an output")
 }
 

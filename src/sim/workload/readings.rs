@@ -2,11 +2,13 @@
 //!
 //! In each round, meters send readings with QoS 0 until the budget of cuts is used up. Then comes one
 //! [`RoundEvent`], more readings follow, and the active board is killed. The seed draws whether the meters
-//! use the broker or the listener, and whether the function is remote.
+//! use the broker or the listener, and whether the function is remote. In half of the runs, each record also
+//! makes its meter send its count to a sensor and to a batched function, whose values share the late cuts.
 //!
 //! With an even seed nothing else fails. A reading may then be lost only if it came after that event, and
 //! within the plan's `late` before the crash. An odd seed adds all faults that it draws, which lose QoS 0 on
 //! the way too. No reading may count twice then, and no count that has left the node may be taken back.
+//! Each count that survives must reach the sensor's subscriber and the function's table once, and in order.
 
 use std::time::Duration as StdDuration;
 
@@ -18,6 +20,7 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::books::{PUBLISHER, SUBSCRIBER, count_of};
+use super::database::never_run;
 use super::{SimulationCase, settle};
 use crate::client::Client;
 use crate::counting::{ENDPOINT, linked};
@@ -51,9 +54,7 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0x1a7e);
     let mut home = ReadingsRun::new(case, &mut random);
     home.simulation.set_recorder(recorder);
-    if !home.simulation.run_until_subscribed() {
-        return Err("the ingress never subscribes".to_owned());
-    }
+    home.await_subscriptions()?;
     for _ in 0..case.records {
         let occasion = OCCASIONS[below(&mut random, OCCASIONS.len() as u64)];
         let durable_until = home.play_round(occasion, &mut random);
@@ -61,14 +62,27 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
             home.check_losses(durable_until).map_err(|error| format!("after {occasion:?}: {error}"))?;
         }
     }
-    let ReadingsRun { mut simulation, meters, .. } = home;
+
+    let ReadingsRun { mut simulation, meters, has_listener, .. } = home;
     simulation.heal();
-    settle(&mut simulation, 0, |simulation| meters.iter().try_for_each(|meter| meter.check(simulation)))?;
+    settle(&mut simulation, 0, |simulation| {
+        for meter in &meters {
+            meter.check(simulation)?;
+            if has_sensors(case) {
+                meter.check_outputs(simulation, has_listener)?;
+            }
+        }
+        Ok(())
+    })?;
     Ok(simulation)
 }
 
 fn is_calm(case: &SimulationCase) -> bool {
     case.seed.is_multiple_of(2)
+}
+
+fn has_sensors(case: &SimulationCase) -> bool {
+    case.seed % 4 >= 2
 }
 
 fn plan(case: &SimulationCase) -> SimulationPlan {
@@ -96,22 +110,51 @@ struct Meter {
 impl ReadingsRun {
     fn new(case: &SimulationCase, random: &mut fastrand::Rng) -> Self {
         let has_listener = random.bool();
-        let yaml = MODULE.replace("ADDRESS", if has_listener { "listener" } else { "mqtt://broker" });
-        let application = if random.bool() {
-            linked(Module::new(), &(yaml + ENDPOINT))
-        } else {
-            linked(Module::new().function(METER, || meter), &yaml)
+        let address = if has_listener { "listener" } else { "mqtt://broker" };
+        let mut yaml = MODULE.replace("ADDRESS", address);
+        let mut module = Module::new();
+        if has_sensors(case) {
+            yaml += &SENSOR_MODULE.replace("ADDRESS", address);
+            module = module.operation(HISTORY, never_run);
+        }
+        let application = match (random.bool(), has_sensors(case)) {
+            (true, _) => linked(module, &(yaml + ENDPOINT)),
+            (false, true) => linked(module.function(METER, || meter_with_sensor), &yaml),
+            (false, false) => linked(module.function(METER, || meter), &yaml),
         };
+
         let mut subscriber = Client::connect("subscriber");
         subscriber.subscribe("out/#");
         let clients = vec![Client::connect("publisher"), subscriber];
-        let endpoint = Endpoint::new(|_| Some(Box::new(meter)), vec![("count", i64::TYPENAME)]);
+        let states = vec![("count", i64::TYPENAME)];
+        let endpoint = if has_sensors(case) {
+            Endpoint::new(|_| Some(Box::new(meter_with_sensor)), states)
+        } else {
+            Endpoint::new(|_| Some(Box::new(meter)), states)
+        };
         let mut simulation = Simulation::new(plan(case), application, clients).with_endpoint(endpoint);
         if has_listener {
             simulation.add_device(Device::new("publisher", DeviceBehaviour::GOOD));
         }
+        if has_listener && has_sensors(case) {
+            let subscriber = Device::new("subscriber", DeviceBehaviour::GOOD);
+            simulation.add_device(subscriber.subscribing("out/#", Qos::ExactlyOnce));
+        }
         let meters = ["gas", "power", "water"].map(|id| Meter { id, published: Vec::new() });
         Self { simulation, has_listener, meters }
+    }
+
+    fn await_subscriptions(&mut self) -> Result<(), String> {
+        if !self.simulation.run_until_subscribed() {
+            return Err("the ingress never subscribes".to_owned());
+        }
+        for _ in 0..SUBSCRIBE_SECONDS_MAX {
+            if self.simulation.devices().skip(SUBSCRIBER).all(Device::is_idle) {
+                return Ok(());
+            }
+            self.wait(Duration::from_secs(1));
+        }
+        Err("the subscriber never subscribes".to_owned())
     }
 
     /// Returns the time until which all readings must have survived the round.
@@ -194,6 +237,43 @@ impl Meter {
         }
         Ok(())
     }
+
+    /// Checks that the sensor and the table have got each count once, and in order.
+    fn check_outputs(&self, simulation: &mut Simulation, has_listener: bool) -> Result<(), String> {
+        let id = self.id;
+        let count = count_of(simulation, METER, id);
+        let expected: Vec<String> = (1..=count).map(|count| count.to_string()).collect();
+
+        let rows = simulation.database().rows(HISTORY).iter().filter(|row| row.id == id);
+        let rows: Vec<&str> = rows.map(|row| row.value.as_str().unwrap_or("not a text")).collect();
+        if rows != expected {
+            return Err(format!("{id} counts {count}, but its rows are {rows:?}"));
+        }
+
+        let received = if has_listener {
+            simulation.device(SUBSCRIBER).received()
+        } else {
+            simulation.client(SUBSCRIBER).received()
+        };
+        let topic = format!("out/{id}/count");
+        let values = received.iter().filter(|value| value.topic == topic);
+        let values: Vec<_> = values.map(|value| String::from_utf8_lossy(&value.payload)).collect();
+        if values != expected {
+            return Err(format!("{id} counts {count}, but its sensor has shown {values:?}"));
+        }
+        Ok(())
+    }
+}
+
+/// A [`meter`] that sends each count as a reading.
+fn meter_with_sensor(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+    meter(context, message)?;
+    if context.caller().is_some() {
+        return Ok(());
+    }
+    let count = COUNT.get(context)?.unwrap_or(0).to_string();
+    context.egress(&TypeName::from_static("sim/sensor"), count.clone())?;
+    context.egress(&TypeName::from_static(HISTORY), count)
 }
 
 /// Counts its records. Each reading postpones a timer.
@@ -201,7 +281,7 @@ fn meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Function
     if context.caller().is_some() {
         return Ok(());
     }
-    let count = PersistedValue::<i64>::new("count").update(context, |count| count.unwrap_or(0) + 1)?;
+    let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
     let own = context.self_address().clone();
     match message.get::<String>()?.as_str() {
         "report" => context.egress(&TypeName::from_static("sim/out"), count.to_string()),
@@ -214,6 +294,8 @@ fn meter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Function
 }
 
 const METER: &str = "sim/meter";
+const HISTORY: &str = "sim/history";
+const COUNT: PersistedValue<i64> = PersistedValue::new("count");
 const LATE: Duration = Duration::from_secs(2);
 const SILENCE: StdDuration = StdDuration::from_secs(3_600);
 /// The longest delay of one delivery in a run without faults.
@@ -221,10 +303,25 @@ const CALM_DELAY_MAX: Duration = Duration::from_millis(2);
 /// The time in which a record is delivered, handled and committed in a run without faults.
 const COMMIT_TIME: Duration = Duration::from_millis(150);
 const RESTART_TIME: Duration = Duration::from_secs(15);
+const SUBSCRIBE_SECONDS_MAX: u32 = 600;
 const MODULE: &str = "
 kind: fogfun.mqtt.v1/ingress
 spec: {id: sim/in, address: ADDRESS, topics: [{topic: 'in/{id}', qos: 2, format: text, targets: [sim/meter]}]}
 ---
 kind: fogfun.mqtt.v1/egress
 spec: {id: sim/out, address: mqtt://broker, topic: 'out/{caller.id}', format: text, qos: 2}
+";
+const SENSOR_MODULE: &str = "---
+kind: fogfun.mqtt.v1/egress
+spec:
+  id: sim/sensor
+  address: ADDRESS
+  topic: 'out/{caller.id}/count'
+  format: text
+  qos: 2
+  retain: false
+  homeAssistant: {component: sensor, unit: W}
+---
+kind: fogfun.http.v1/egress
+spec: {id: sim/history, function: sim/history, batch: 100, timeout: 2 s}
 ";
