@@ -13,7 +13,6 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, address_of};
 
 use crate::channels::{credit_of, join};
-use crate::memory::MemoryWatermark;
 use crate::task_error::TaskError;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
@@ -115,8 +114,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     fn has_room_for(&mut self, action: LetterAction, letters: &DeadLetterFilter) -> bool {
-        let may_write =
-            |worker: &Self| !worker.is_above(MemoryWatermark::Suspend) && !worker.epochs.is_full();
+        // A long command is faster than the folds, and must not fill the memory until the intake closes.
+        let may_write = |worker: &Self| worker.has_room_to_list() && !worker.epochs.is_full();
         match action {
             LetterAction::Count => true,
             LetterAction::Retry => may_write(self) && self.admit_stored_message(),

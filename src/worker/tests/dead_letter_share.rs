@@ -157,6 +157,22 @@ fn a_retry_does_not_repeat_the_letters_that_fail_again() {
 }
 
 #[test]
+fn a_retry_that_is_faster_than_the_fold_leaves_room_for_live_records() {
+    let mut plant = Plant::new();
+    plant.add(&address("test/a", "x"), DeadLetterKind::Failed, 900);
+    plant.bench.fold();
+
+    let request = retry(DeadLetterFilter { command: Some(1), ..of_type("test/a") });
+    for batch in 0..20 {
+        plant.bench.ask_all(request.clone());
+        plant.bench.settle();
+        plant.bench.commit();
+        assert_eq!(plant.bench.status(0).intake_closed, None, "batch {batch}");
+    }
+    assert!(plant.bench.fold_wanted, "without a fold, the retry would stay slow");
+}
+
+#[test]
 fn a_count_and_a_drop_select_only_their_letters() {
     let mut plant = Plant::new();
     plant.fail("test/a", 200);
