@@ -220,7 +220,8 @@ fn filter(
 /// Returns the number of matching dead letters, or prints it and returns `None` if `--yes` is missing.
 fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Result<Option<u64>, Failure> {
     if *letters == DeadLetterFilter::default() {
-        let text = "select dead letters by a key, an address, --type, --id or --reason";
+        let text = "select dead letters by a key, an address, --type, --id or --reason; `fogfun dlq list` \
+                    shows these";
         return Err(Failure::usage(text));
     }
     let (count, _) =

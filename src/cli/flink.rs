@@ -14,6 +14,7 @@ use fogfun_flink::order;
 use fogfun_process::clock::wall_ms;
 
 use super::arguments::{FlinkCommand, FlinkMove, Serve};
+use super::data::with_data;
 use super::load::{listen_address, module_text};
 use super::replica_options::use_replicas;
 use super::status::ask_running_node;
@@ -64,10 +65,11 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
         }
     } else if flink.is_here() {
         print_differences();
-        print(
+        let cancel = with_data("fogfun flink move --cancel", data);
+        print(&format!(
             "From step 2 on, the node does not accept messages. Until step 3 is done, you can cancel with \
-             `fogfun flink move --cancel`.",
-        );
+             `{cancel}`."
+        ));
         give(data, if *yes { order::MOVE_ANYWAY } else { order::MOVE })?;
     }
     let flink = watch(data)?;

@@ -9,6 +9,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::state::key::CONNECTOR_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
+use super::data::with_data;
 use super::{Exit, Failure, ask, print, print_error, status};
 
 pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
@@ -76,9 +77,10 @@ fn tell_of_shared_outbox(data: &Path, egress: &str) {
         && let Some(egress) = status.connectors().find(|it| it.name == egress && it.outbox_in_flight > 0)
         && let Some(session) = &egress.shares
     {
+        let drop = with_data(&format!("fogfun messages drop {session}"), data);
         print_error(&format!(
-            "still in flight in a shared session: {}. `fogfun messages drop {session}` drops them, together \
-             with those of its other egresses",
+            "still in flight in a shared session: {}. `{drop}` drops them, together with those of its other \
+             egresses",
             egress.outbox_in_flight
         ));
     }

@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::ID;
 use super::cells::{guarded, guarded_id, is_number, quoted};
 use crate::cli::arguments::StateExport;
+use crate::cli::data::with_data;
 use crate::cli::{Exit, Failure, LAYOUT, addresses, ask, print_error};
 
 pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
@@ -44,8 +45,9 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
     };
     written(out.flush())?;
     for table in class.iter().flat_map(|class| &class.tables) {
+        let list = with_data("fogfun state list", &arguments.data);
         print_error(&format!(
-            "note: the export leaves out the table or buffer `{table}`. `fogfun state list` shows its entries"
+            "note: the export leaves out the table or buffer `{table}`. `{list}` shows its entries"
         ));
     }
     ask::whole(&lacks, Exit::Done)

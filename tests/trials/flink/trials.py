@@ -98,9 +98,10 @@ def check_text_of_move(printed):
     def without_numbers(text):
         return re.sub(r"[\d,]+ (state|timer)s?", r"\1s", text)
 
+    without_data = re.sub(r" --data [^`]+", "", printed)
     (command,) = pages.commands("flink.md", "The move", 3)
     for line in (command.shown[0], command.shown[-1]):
-        assert without_numbers(line) in without_numbers(printed).splitlines(), printed
+        assert without_numbers(line) in without_numbers(without_data).splitlines(), printed
     claim("`flink move` begins and ends as the guide shows")
 
 
