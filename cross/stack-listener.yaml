@@ -1,7 +1,7 @@
 version: "3.8"
 
 # A Docker Swarm without a broker: every board takes MQTT connections, and any board may lose its power.
-# docs/reference/swarm.md describes the setup. stack.yaml is the same stack with Mosquitto.
+# cross/stack/README.md describes the setup. stack.yaml is the same stack with Mosquitto.
 #
 #   docker stack deploy -c cross/stack-listener.yaml home
 #

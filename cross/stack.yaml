@@ -1,6 +1,6 @@
 version: "3.8"
 
-# A Docker Swarm in which one board is active, and all compute. docs/guide/swarm.md describes the setup,
+# A Docker Swarm in which one board is active, and all compute. cross/stack/README.md describes the setup,
 # and docs/reference/swarm.md what happens when a board, a cable or the power fails.
 #
 #   docker node update --label-add broker=true MACHINE

@@ -1,4 +1,4 @@
-"""Follows docs/reference/swarm.md#by-hand on three Docker engines: tests/trials/swarm/run guide DIST
+"""Follows cross/stack/README.md on three Docker engines: tests/trials/swarm/run guide DIST
 
 DIST is the directory with the images of a release. The commands are read from the page, and only the boards'
 names and addresses are replaced. The engines reach no registry, so local images stand in for Mosquitto's and
@@ -16,7 +16,7 @@ from engines import ENVIRONMENT, Engine, Lan, run, until
 from pages import Command, commands
 from stack import ROOT, Stack, make_images, with_three_engines
 
-PAGE = "../reference/swarm.md"
+PAGE = "../../cross/stack/README.md"
 OWN_APPLICATION = "Deploy your own application"
 PATIENCE_SECONDS = 180
 PYTHON_STAND_IN = """
