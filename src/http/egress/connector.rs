@@ -533,6 +533,11 @@ impl Connector for Egress {
         }
     }
 
+    /// The deletes after a request may be late too: a crash then repeats points, which overwrite themselves.
+    fn may_commit_late(&self) -> bool {
+        self.settings.has_readings()
+    }
+
     fn unsent(&self) -> u64 {
         self.tally.count()
     }

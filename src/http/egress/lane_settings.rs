@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fogfun_core::connector::outlasts_late_commit;
 use fogfun_core::value::TypeName;
 
 use super::config::{BodyFormat, EgressConfig};
@@ -49,6 +50,11 @@ impl LaneSettings {
 
     pub(super) fn calls_function(&self) -> bool {
         matches!(self.peer, LanePeer::Function)
+    }
+
+    /// Whether the values are readings, as points for InfluxDB are.
+    pub(super) fn has_readings(&self) -> bool {
+        self.format == BodyFormat::Influx && outlasts_late_commit(self.give_up_after)
     }
 
     pub(super) fn varies_by_record(&self) -> bool {

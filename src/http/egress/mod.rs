@@ -119,6 +119,10 @@ impl ConnectorConfig for EgressConfig {
         Box::new(connector::Egress::new(now, LaneSettings::from_config(&self), start))
     }
 
+    fn takes_readings(&self, _: &[Arc<dyn ConnectorConfig>]) -> bool {
+        LaneSettings::from_config(self).has_readings()
+    }
+
     fn follows_clock(&self) -> bool {
         self.format == BodyFormat::Influx || self.give_up_after.is_some() || self.answers
     }

@@ -17,6 +17,26 @@ fn one_bad_point_does_not_lose_its_batch() {
 }
 
 #[test]
+fn points_and_their_deletes_wait_for_a_late_commit_unless_they_expire_soon() {
+    for (spec, may_wait) in [
+        (INFLUX.to_owned(), true),
+        (format!("{INFLUX}, giveUpAfter: 59 s"), false),
+        (SHARED.to_owned(), false),
+    ] {
+        let mut rig = Rig::new(&spec);
+        rig.bench.commit_late();
+        rig.show_clock(NOON_MS);
+        rig.bench.handle_unacknowledged("a", [point(1)]);
+        assert_eq!(rig.bench.is_deferrable(), may_wait, "{spec}");
+        assert_eq!(rig.requests(), []);
+
+        let open = rig.commit(&[]);
+        rig.end(&open[0], status(204));
+        assert_eq!(rig.bench.is_deferrable(), may_wait, "{spec}");
+    }
+}
+
+#[test]
 fn a_400_for_every_batch_holds_the_points() {
     let mut rig = Rig::new(INFLUX);
     let open = rig.commit(&[("a", &point(1)), ("a", &point(2))]);
