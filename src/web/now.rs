@@ -234,8 +234,12 @@ mod tests {
     /// The status of two workers that have each received `received` messages.
     fn status(received: u64) -> Status {
         let session = ConnectorStatus { name: "a/in".to_owned(), received, ..ConnectorStatus::default() };
-        let way =
-            |from: &str, to: &str, count| FlowStatus { from: from.to_owned(), to: to.to_owned(), count };
+        let way = |from: &str, to: &str, count| FlowStatus {
+            from: from.to_owned(),
+            to: to.to_owned(),
+            count,
+            prompt_commits: 0,
+        };
         let flows = vec![way("in:a/in", "fn:a/f", received), way("in:http", "fn:a/f", 1)];
         let function =
             FunctionStatus { function_type: "a/f".to_owned(), ids: 2, ..FunctionStatus::default() };

@@ -4,6 +4,7 @@
 
 use fogfun_core::admin::FlowStatus;
 use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, FUNCTION_PREFIX, INGRESS_PREFIX};
+use fogfun_core::state::epoch::Epoch;
 
 use super::FunctionIndex;
 
@@ -17,7 +18,15 @@ pub(crate) struct FlowCounters {
 #[derive(Default, Debug)]
 struct SenderCounts {
     to_functions: Vec<u64>,
-    to_egresses: Vec<u64>,
+    to_egresses: Vec<EgressCounts>,
+}
+
+#[derive(Default, Debug)]
+struct EgressCounts {
+    results: u64,
+    /// The epochs with a result that is not a reading, and the last of them.
+    prompt_commits: u64,
+    last_prompt: Epoch,
 }
 
 impl FlowCounters {
@@ -30,7 +39,19 @@ impl FlowCounters {
     }
 
     pub(crate) fn went_out(&mut self, from: FunctionIndex, egress: usize) {
-        add(&mut entry(&mut self.from_functions, from.0).to_egresses, egress);
+        self.route_out(from, egress).results += 1;
+    }
+
+    /// Notes that a result needs a prompt commit of `epoch`.
+    pub(crate) fn needs_commit(&mut self, from: FunctionIndex, egress: usize, epoch: Epoch) {
+        let counts = self.route_out(from, egress);
+        counts.prompt_commits += u64::from(counts.last_prompt != epoch);
+        counts.last_prompt = epoch;
+    }
+
+    #[inline]
+    fn route_out(&mut self, from: FunctionIndex, egress: usize) -> &mut EgressCounts {
+        entry(&mut entry(&mut self.from_functions, from.0).to_egresses, egress)
     }
 
     /// `connectors` and `functions` map indices to names.
@@ -44,15 +65,15 @@ impl FlowCounters {
         let rows = rows
             .chain(from_functions.map(|(index, row)| (format!("{FUNCTION_PREFIX}{}", function(index)), row)));
         for (from, SenderCounts { to_functions, to_egresses }) in rows {
-            let to_functions = to_functions.iter().enumerate();
-            let to_egresses = to_egresses.iter().enumerate();
-            let ways =
-                to_functions.map(|(index, count)| (format!("{FUNCTION_PREFIX}{}", function(index)), *count));
-            let ways = ways.chain(
-                to_egresses.map(|(index, count)| (format!("{EGRESS_PREFIX}{}", connector(index)), *count)),
-            );
-            let taken = ways.filter(|(_, count)| *count > 0);
-            flows.extend(taken.map(|(to, count)| FlowStatus { from: from.clone(), to, count }));
+            for (index, &count) in to_functions.iter().enumerate().filter(|(_, count)| **count > 0) {
+                let to = format!("{FUNCTION_PREFIX}{}", function(index));
+                flows.push(FlowStatus { from: from.clone(), to, count, prompt_commits: 0 });
+            }
+            for (index, counts) in to_egresses.iter().enumerate().filter(|(_, counts)| counts.results > 0) {
+                let to = format!("{EGRESS_PREFIX}{}", connector(index));
+                let EgressCounts { results: count, prompt_commits, .. } = *counts;
+                flows.push(FlowStatus { from: from.clone(), to, count, prompt_commits });
+            }
         }
         flows
     }

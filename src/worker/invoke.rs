@@ -305,10 +305,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let Some(egress) = self.config.application.egress(&egress).map(ConnectorIndex) else {
                 unreachable!("a context accepts only the module's egresses")
             };
-            if let Some(from) = function {
-                self.functions.flows().went_out(from, self.connectors.flow_of(egress));
-            }
             let urgency = self.connectors.urgency_of_result(egress, &value);
+            if let Some(from) = function {
+                let flow = self.connectors.flow_of(egress);
+                self.functions.flows().went_out(from, flow);
+                if urgency == Urgency::Prompt {
+                    self.functions.flows().needs_commit(from, flow, self.epochs.working());
+                }
+            }
+
             if urgency == Urgency::Prompt {
                 self.epochs.mark_result(now);
             }

@@ -126,7 +126,7 @@ fn examine_node(
     if let Some(status) = running.and_then(|answer| Status::decode(answer).ok()) {
         report.extend(advice::compute(&status));
         report.extend(processes::check(&status, cores::count(), cores::processes()));
-        report.extend(writes::check(&status.node, &hardware::read(&arguments.data)));
+        report.extend(writes::check(&status, &hardware::read(&arguments.data)));
         report.extend(listener::check(&status));
     }
     (status, report)

@@ -3,7 +3,11 @@
 //! The write rate is the average of the last one to two hours, as on the live page. The writes at startup
 //! raise it in the first minutes. It counts the pages of log and database, and not the file system's journal.
 
-use fogfun_core::admin::status::HostStatus;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use fogfun_core::admin::Status;
+use fogfun_core::admin::flow_keys::EGRESS_PREFIX;
 use fogfun_module::Hardware;
 
 use crate::cli::check_result::CheckResult;
@@ -13,14 +17,23 @@ use crate::cli::words::{bytes, count, duration};
 const CARD_BYTES_A_DAY_MAX: u64 = 10_000_000_000;
 /// The running time from which the rate is judged. Chosen: the writes at startup hardly count by then.
 const COUNTED_MS_MIN: u64 = 3_600_000;
+/// The most outputs that are named as causes, and the least share of the commits for that. Chosen: a smaller
+/// share cannot explain a high rate.
+const CAUSES_MAX: usize = 3;
+const CAUSE_PERCENT_MIN: u64 = 10;
 const CHECK: &str = "writes";
-const ADVICE: &str = "this rate wears out an SD card. `fogfun why` shows the latest calls: look for a timer \
-    that sets itself in a loop, and correct its code. If the load is intended, move the data to an SSD. The \
-    rate is an average, so a correction shows fully after two hours, or after a restart";
+const SHARE_COMMITS: &str = "A result is committed at once, unless it is a sensor with a unit or a state \
+    class, a point for InfluxDB, or a value for a function with a `batch`. Make them one of these, or send \
+    fewer";
+const FIND_LOOP: &str = "`fogfun why` shows the latest calls: look for a timer that sets itself in a loop, \
+    and correct its code. Records with QoS 1 or 2 are committed at once too";
+const MOVE_DATA: &str = "If the load is intended, move the data to an SSD. The rate is an average, so a \
+    correction shows fully after two hours, or after a restart";
 
 /// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
 /// period that its counters cover.
-pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResult> {
+pub(super) fn check(status: &Status, hardware: &Hardware) -> Option<CheckResult> {
+    let node = &status.node;
     let writes = node.store.as_ref()?.latest_writes();
     if writes.counted_ms == 0 {
         return None;
@@ -40,10 +53,47 @@ pub(super) fn check(node: &HostStatus, hardware: &Hardware) -> Option<CheckResul
     // Only a card gets a pause between commits.
     let is_on_card = hardware.epoch_pause_ms() > 0;
     let is_heavy = node.bytes_a_day().is_some_and(|a_day| a_day > CARD_BYTES_A_DAY_MAX);
+    let causes = if is_on_card { main_causes(status) } else { None };
     if is_on_card && is_heavy && writes.counted_ms >= COUNTED_MS_MIN {
-        return Some(CheckResult::warn(CHECK, text, ADVICE));
+        return Some(CheckResult::warn(CHECK, text, advice(causes)));
     }
-    Some(CheckResult::ok(CHECK, text))
+    match causes {
+        Some(causes) => {
+            Some(CheckResult::ok(CHECK, format!("{text}; the main causes of commits are {causes}")))
+        }
+        None => Some(CheckResult::ok(CHECK, text)),
+    }
+}
+
+/// A timer in a loop may be what sends the results, so that advice always applies.
+fn advice(causes: Option<String>) -> String {
+    let causes = causes.map(|causes| format!("The main causes of commits are {causes}. {SHARE_COMMITS}. "));
+    format!("this rate wears out an SD card. {}{FIND_LOOP}. {MOVE_DATA}", causes.unwrap_or_default())
+}
+
+/// Names the outputs that have needed most of the commits since the start, each with its share. One commit
+/// may count for several of them.
+fn main_causes(status: &Status) -> Option<String> {
+    let commits = status.node.control.as_ref()?.frames;
+    let mut by_name = BTreeMap::<&str, u64>::new();
+    for flow in status.workers.iter().flat_map(|worker| &worker.flows) {
+        if let Some(name) = flow.to.strip_prefix(EGRESS_PREFIX) {
+            *by_name.entry(name).or_default() += flow.prompt_commits;
+        }
+    }
+
+    let mut causes = Vec::new();
+    for (name, own) in by_name {
+        let percent = (100 * own.min(commits)).checked_div(commits)?;
+        if percent >= CAUSE_PERCENT_MIN {
+            causes.push((name, percent));
+        }
+    }
+    causes.sort_by_key(|(_, percent)| Reverse(*percent));
+    causes.truncate(CAUSES_MAX);
+
+    let causes: Vec<_> = causes.iter().map(|(name, percent)| format!("`{name}` ({percent} %)")).collect();
+    (!causes.is_empty()).then(|| causes.join(", "))
 }
 
 /// Formats the first hours in minutes, because whole hours would not match the rate and the bytes.
@@ -56,7 +106,6 @@ fn period(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fogfun_core::admin::Status;
     use fogfun_module::Disk;
     use serde_json::json;
 
@@ -70,13 +119,35 @@ mod tests {
             let store = json!({ "bytes_written": written, "counted_ms": minutes * 60_000 });
             let status = Status::from(json!({ "node": { "store": store } }));
             let disks = vec![Disk { name: disk.to_owned(), is_removable: false }];
-            check(&status.node, &Hardware { model: None, disks }).unwrap().severity
+            check(&status, &Hardware { model: None, disks }).unwrap().severity
         };
 
         assert_eq!(severity(10_010, 60, "mmcblk0"), Severity::Warn);
         assert_eq!(severity(10_000, 60, "mmcblk0"), Severity::Ok);
         assert_eq!(severity(14_600, 59, "mmcblk0"), Severity::Ok);
         assert_eq!(severity(14_600, 60, "sda"), Severity::Ok);
+    }
+
+    #[test]
+    fn a_card_gets_the_names_of_the_outputs_that_cause_most_commits() {
+        let check_with = |bytes_in_an_hour: u64, commits: &[(&str, u64)]| {
+            let store = json!({ "bytes_written": bytes_in_an_hour, "counted_ms": 3_600_000 });
+            let flow = |(to, count): &(&str, u64)| json!({ "to": to, "prompt_commits": count });
+            let workers = json!([{ "flows": Vec::from_iter(commits.iter().map(flow)) }]);
+            let node = json!({ "store": store, "control": { "frames": 1_000 } });
+            let disks = vec![Disk { name: "mmcblk0".to_owned(), is_removable: false }];
+            let status = Status::from(json!({ "node": node, "workers": workers }));
+            check(&status, &Hardware { model: None, disks }).unwrap()
+        };
+        let commits = [("out:home/alarm", 99), ("out:home/lamp", 200), ("out:home/state", 900)];
+        let causes = "causes of commits are `home/state` (90 %), `home/lamp` (20 %)";
+
+        let heavy = format!("{:?}", check_with(600_000_000, &commits));
+        assert!(heavy.contains(&format!("{causes}. A result")), "{heavy}");
+        assert!(check_with(200_000_000, &commits).text.ends_with(causes));
+
+        let without_cause = format!("{:?}", check_with(600_000_000, &commits[..1]));
+        assert!(without_cause.contains("SD card. `fogfun why`"), "{without_cause}");
     }
 
     #[test]
@@ -87,7 +158,7 @@ mod tests {
                 json!({ "bytes_written": bytes_in_all, "counted_ms": 30 * 86_400_000_u64, "recent": recent });
             let status = Status::from(json!({ "node": { "store": store } }));
             let disks = vec![Disk { name: "mmcblk0".to_owned(), is_removable: false }];
-            check(&status.node, &Hardware { model: None, disks }).unwrap()
+            check(&status, &Hardware { model: None, disks }).unwrap()
         };
 
         let new_loop = check_after_a_month(20_000_000_000, 600_000_000);
@@ -103,7 +174,7 @@ mod tests {
         let text = |counted_ms: u64| {
             let store = json!({ "bytes_written": 43_750_000, "counted_ms": counted_ms });
             let status = Status::from(json!({ "node": { "uptime_ms": 1_000, "store": store } }));
-            check(&status.node, &Hardware::default()).map(|line| line.text)
+            check(&status, &Hardware::default()).map(|line| line.text)
         };
         assert!(text(3_600_000).unwrap().starts_with("1.05 GB a day"));
         assert!(text(59_000).unwrap().contains("after one minute"));

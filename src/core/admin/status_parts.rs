@@ -260,6 +260,8 @@ pub struct FlowStatus {
     pub from: String,
     pub to: String,
     pub count: u64,
+    /// For an egress, the number of epochs in which these results have ruled out a late commit.
+    pub prompt_commits: u64,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

@@ -104,6 +104,20 @@ fn readings_wait_in_any_session_until_a_command_takes_them_along() {
 }
 
 #[test]
+fn status_counts_each_commit_that_an_output_needs_at_once() {
+    let mut house = plain_house(DEFAULT, 1);
+    for _ in 0..3 {
+        house.bench.handle_unacknowledged("a", ["power 1", "lamp 2", "lamp 3"].map(str::to_owned));
+        house.live();
+    }
+
+    let flows = house.bench.status(0).flows;
+    let counts: Vec<_> =
+        flows.iter().map(|flow| (flow.to.as_str(), flow.count, flow.prompt_commits)).collect();
+    assert_eq!(counts, [("out:test/lamp", 6, 3), ("out:test/power", 4, 0)]);
+}
+
+#[test]
 fn the_announcement_of_a_new_sensor_is_not_late() {
     let mut house = plain_house(DEFAULT, 1);
     house.bench.handle_unacknowledged("new", ["power 1".to_owned()]);
