@@ -45,8 +45,7 @@ pub(super) fn run(
     smol::block_on(executor.run(smol::future::or(log, serve)))
 }
 
-/// Logs the server's address. Keep the wording: `deploy` of commit 8ab88cc and earlier waits for it in the
-/// log.
+/// Logs the server's address.
 pub(super) fn announce(listener: &Async<TcpListener>) {
     if let Ok(address) = listener.get_ref().local_addr() {
         log::info!("serving the functions at http://{address}");

@@ -186,15 +186,6 @@ fn the_old_code_never_starts_with_the_new_variables() {
 }
 
 #[test]
-fn a_fogfun_that_installs_no_variables_gets_whole_versions_too() {
-    // The stand-in for ssh changes the script, so that it overlooks the option `--variables`.
-    let earlier = r#"sed -i 's/exec env/sed -u "s,= .--variables.,= never," | &/' "$(command -v ssh)"
-        deploy 0 attic
-        ! grep EnvironmentFile /opt/fogfun/1/service.conf || exit 1"#;
-    on_board(&format!("{earlier}{FAILS_WITH_NEW_VARIABLE}"));
-}
-
-#[test]
 fn the_variables_of_an_earlier_deploy_move_into_the_version() {
     on_board(
         r#"echo UNIT=Wh >deploy.env

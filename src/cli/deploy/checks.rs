@@ -3,6 +3,7 @@
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::suspected_rename::StoredName;
 use fogfun_core::admin::wording::shell_quoted;
+use fogfun_core::support::LAST_RELEASE;
 use fogfun_mqtt::listener::ListenerConfig;
 
 use super::address;
@@ -196,15 +197,6 @@ impl<'c> PreflightChecks<'c> {
     }
 
     fn machine(&mut self, board: &BoardFacts) {
-        if board.is_ancient {
-            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a \
-                        time:\n    \
-                        1. Follow the steps for your build in docs/reference/upgrade.md, which also says \
-                        which board goes first.\n    \
-                        2. Stop the service, and copy /var/lib/fogfun as a backup.\n    \
-                        3. Copy the new package to the board, and run: sudo apt install ./fogfun_*.deb";
-            self.add(board, text, "");
-        }
         let first = self.boards.iter().find(|other| other.address() == board.address());
         if let Some(first) = first.filter(|first| !std::ptr::eq(*first, board)) {
             self.add(board, &format!("is the same machine as {}. Name each board once.", first.login), "");
@@ -242,6 +234,22 @@ impl<'c> PreflightChecks<'c> {
             let text = "would start Mosquitto at its next boot, which then takes the listener's port:";
             self.add(board, text, DISABLE_MOSQUITTO);
         }
+    }
+
+    /// Returns the boards whose running node is in a cluster, and too old to be upgraded while that runs.
+    pub(crate) fn boards_that_prevent_upgrade(&self) -> Vec<&'c BoardFacts> {
+        let is_member =
+            |board: &BoardFacts| board.node.voters > 1 || board.boards.is_some_and(|count| count > 1);
+        self.boards.iter().filter(|board| board.is_too_old && is_member(board)).collect()
+    }
+
+    /// Reports one of those boards. `stop` is the command that stops its node.
+    pub(crate) fn add_too_old(&mut self, board: &BoardFacts, stop: &str) {
+        let text = format!(
+            "runs a FogFun older than {LAST_RELEASE}, which cannot form a cluster with this one. Stop all \
+             boards, and then run this command again. Their state is kept:"
+        );
+        self.add(board, &text, stop);
     }
 
     /// Requires a known architecture, and a system that `suits` the back end.

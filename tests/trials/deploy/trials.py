@@ -40,10 +40,6 @@ class Release:
     files: Path
     environment: Path
 
-    def records_site(self) -> bool:
-        """Whether its `deploy` records a board's site in each version. That of ef6d19e does not."""
-        return not any(self.files.glob("fogfun_*.gef6d19e_*.deb"))
-
 
 def board(site: Site, release: Release) -> None:
     """An application of classes on one board, from its first day to a dead card."""
@@ -291,7 +287,7 @@ def upgraded_services(site: Site, release: Release, earlier: Release) -> None:
     user.create(earlier.files)
     with site.sudo_without_password():
         user.follow("cluster.md", "Set up the boards")
-    upgrade(user, release, earlier)
+    upgrade(user, release)
 
 
 def upgraded_swarm(site: Site, release: Release, earlier: Release) -> None:
@@ -300,7 +296,7 @@ def upgraded_swarm(site: Site, release: Release, earlier: Release) -> None:
     with site.sudo_without_password():
         user.follow("swarm.md", "Deploy")
     user.broker = OF_STACK
-    upgrade(user, release, earlier)
+    upgrade(user, release)
 
 
 def aarch64(site: Site, release: Release) -> None:
@@ -394,7 +390,7 @@ def require_token(user: User) -> None:
     user.edit("functions = ", f"import os\nassert os.environ['TOKEN'] == '{SECRET}'\nfunctions = ")
 
 
-def upgrade(user: User, release: Release, earlier: Release) -> None:
+def upgrade(user: User, release: Release) -> None:
     """Today's command takes over the boards that the earlier one has set up."""
     user.laptop.activate(release.environment)
     with user.books("°C", "FogFun is upgraded, and stays so although the application does not start"):
@@ -408,7 +404,7 @@ def upgrade(user: User, release: Release, earlier: Release) -> None:
         )
         user.edit(", forgotten", "")
         assert "install FogFun" not in user.type("fogfun deploy --dry-run")
-    way_back(user, "°C", has_site=earlier.records_site())
+    way_back(user, "°C")
     with user.books("degrees", "the upgraded boards are updated"):
         user.edit("°C", "degrees")
         user.follow("backup.md", "Upgrade FogFun")
@@ -477,7 +473,7 @@ def second_laptop(user: User, release: Release, options: str, settings: list[str
     user.expect("fogfun deploy", "already")
 
 
-def way_back(user: User, unit: str, *, has_site: bool = True) -> None:
+def way_back(user: User, unit: str) -> None:
     """A typing error inside the function shows only when a reading comes."""
     with user.books(unit, "a typing error is reported, and --back undoes it", may_reorder=True):
         user.edit("{celsius}", "{celsuis}")
@@ -492,9 +488,6 @@ def way_back(user: User, unit: str, *, has_site: bool = True) -> None:
         [retry] = re.findall(r"fogfun dlq retry [^`\n]*", output)
         user.type(retry)
         user.edit("{celsuis}", "{celsius}")
-        if not has_site:
-            # The same folder is a new version once, because it now records the site.
-            user.expect("fogfun deploy", "Deployed.")
         user.expect("fogfun deploy", "already")
 
 

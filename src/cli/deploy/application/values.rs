@@ -95,7 +95,7 @@ impl StoredSettings {
             values.variables = backend.decode_variables(own)?;
             return Ok(values);
         }
-        // An older `deploy` did not mark the derived variables, so they are recognised by their values.
+        // A `deploy` of 0.1.0 has stored the derived variables unmarked, so only their values show them.
         let of_boards: Vec<_> = boards.iter().flat_map(|board| &board.variables).collect();
         values.variables = backend.decode_variables(text)?;
         values.variables.retain(|name, value| {

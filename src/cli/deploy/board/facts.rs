@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::probes::{NotReady, StatusOutcome, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
+use fogfun_core::support::DataFeatures;
 
 use super::mounts::name_in_folder;
 use super::network::NetworkFacts;
@@ -56,8 +57,8 @@ pub(crate) struct BoardFacts {
     /// The time and commit of the installed FogFun's build; a newer build compares greater. `None` if pip
     /// built it.
     pub(crate) build: Option<String>,
-    /// Whether FogFun's build is older than commit `0b7a19d`, which is too old for `deploy`.
-    pub(crate) is_ancient: bool,
+    /// Whether a node runs here that is too old to form a cluster with this version.
+    pub(crate) is_too_old: bool,
     pub(crate) runner: Option<RuntimeEnvironment>,
     /// Why the Swarm runs no container here.
     pub(crate) stack_error: Option<String>,
@@ -228,7 +229,10 @@ impl BoardFacts {
     fn note_installation(&mut self, key: &str, value: &str) {
         match key {
             "build" => self.build = Some(value.to_owned()),
-            "ancient" => self.is_ancient = true,
+            "running" => {
+                let features = value.rsplit_once(" features ").and_then(|(_, count)| count.parse().ok());
+                self.is_too_old = DataFeatures(features.unwrap_or(0)) < DataFeatures::LAST_RELEASE;
+            }
             "program" => self.runner = Some(RuntimeEnvironment::Service { program: value.to_owned() }),
             "container" => self.runner = Some(RuntimeEnvironment::Container { id: value.to_owned() }),
             "stack-error" => self.stack_error = Some(value.to_owned()),

@@ -1,7 +1,7 @@
 # What `--on` and `fogfun logs` run on a board. calls.rs adds the line that calls one function.
 
 drop_ins=/etc/systemd/system/fogfun.service.d
-# Where a `deploy` of b7648e9 or earlier has put the variables of all versions.
+# Where a `deploy` of 0.1.0 has stored the variables of all versions.
 shared_variables=/etc/fogfun/deploy.env
 
 own_variables() { sed -n 's/^EnvironmentFile=//p' $drop_ins/installed.conf 2>/dev/null || true; }

@@ -202,10 +202,7 @@ restore() {
         '') with_snapshot restore - --data $data ;;
         s3://*) with_snapshot restore "$2" --data $data ;;
         *) read_snapshot "$2" | with_snapshot restore - --data $data ;;
-    esac | adapt_released_restore
+    esac
     mv $home/restoring $home/restored
     sync $home
 }
-
-# A FogFun of 8ab88cc or earlier ignores FOGFUN_IN_DEPLOY, and tells the user to start the node.
-adapt_released_restore() { sed '/start the node$/d'; }

@@ -75,6 +75,7 @@ stack_error() {
 survey() {
     lock
     probe
+    survey_formats
     survey_network
     fact hostname "$(uname -n)"
     fact architecture "$(dpkg --print-architecture 2>/dev/null)"
@@ -89,6 +90,17 @@ survey() {
     list_versions
     survey_backend "$@"
     return 0
+}
+
+# Prints the version and the data features of the node that runs. An early build can name only its version.
+survey_formats() {
+    local node=("$program")
+    if [ "$container" ]; then
+        node=(docker exec "$container" /fogfun)
+    elif ! systemctl --quiet is-active fogfun 2>/dev/null; then
+        return
+    fi
+    fact running "$({ "${node[@]}" describe-formats || "${node[@]}" --version; } 2>/dev/null </dev/null | grep '^fogfun ')"
 }
 
 # survey_version DIRECTORY: prints the facts about the version that runs.

@@ -9,7 +9,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use fogfun_advice::health::THIS_BOARD;
-use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::BoardSelection;
@@ -80,7 +79,6 @@ fn route(
             }
             session.run(&board, &with(words, &[place]), ScriptStdin::None)
         }
-        CommandRouting::Advice => session.advise(&board, words),
         CommandRouting::Status => session.status(&board, words),
         CommandRouting::Active => run(&session.active_or(board)?),
         CommandRouting::LatestCalls => session.find_latest_calls(&session.active_or(board)?, words),
@@ -115,8 +113,6 @@ pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) ->
 pub(crate) enum CommandRouting {
     /// The board that the user names.
     Named,
-    /// The named board, for a command whose output suggests further commands.
-    Advice,
     /// The named board, and then the active one.
     Status,
     /// The named board, for a command that reads only files and needs no node.
@@ -142,10 +138,8 @@ impl CommandRouting {
                 (false, true) => Self::Active,
                 (false, false) => Self::LatestCalls,
             },
-            Command::Status(it) if it.json || it.healthy || it.ready || it.serves => Self::Named,
-            Command::Status(status) if status.all => Self::Advice,
+            Command::Status(it) if it.all || it.json || it.healthy || it.ready || it.serves => Self::Named,
             Command::Status(_) => Self::Status,
-            Command::Doctor(doctor) if !doctor.json => Self::Advice,
             Command::Doctor(_) | Command::Passwd(_) => Self::Named,
             Command::Snapshot(snapshot) => match &snapshot.command {
                 SnapshotCommand::List(list) if list.place.is_none() => Self::Place,
@@ -233,21 +227,8 @@ impl BoardConnections {
         self.show(&board.login, &at(board, words)?, input)
     }
 
-    fn advise(&self, board: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
-        let exit = self.run(board, words, ScriptStdin::None)?;
-        // A FogFun that is too old to have `logs` also ignores `FOGFUN_ON`, so it omits `--on` from the
-        // commands that it suggests.
-        if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
-            let on = shell_quoted(&board.login);
-            print_error(&format!(
-                "The board has an older FogFun. Add --on {on} to the commands that it suggests."
-            ));
-        }
-        Ok(exit)
-    }
-
     fn status(&self, board: &BoardFacts, words: &[&str]) -> Result<Exit, Failure> {
-        let exit = self.advise(board, words)?;
+        let exit = self.run(board, words, ScriptStdin::None)?;
         // Only the active board knows of failing messages, so its status is shown too.
         let Ok(Some(active)) = self.active_beside(board) else { return Ok(exit) };
         let of_active = show_status(&self.ssh, &active)?;

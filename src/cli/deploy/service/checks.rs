@@ -18,6 +18,9 @@ pub(super) fn check(checks: &mut PreflightChecks<'_>) {
         checks.release(advice_for_packages);
     }
     options(checks);
+    for board in checks.boards_that_prevent_upgrade() {
+        checks.add_too_old(board, "sudo systemctl stop fogfun");
+    }
     for board in checks.boards_that_prevent_restore() {
         checks.add_removal(
             board,

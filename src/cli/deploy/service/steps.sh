@@ -12,54 +12,23 @@ install_bundle() {
 }
 
 # install_version PROGRAM FOLDER VARIABLES
-install_version() {
-    if [[ $("$1" install --help) = *--variables* ]]; then
-        run_install "$1" "$2" --variables "$3"
-    else
-        install_while_stopped "$@"
-    fi
-}
+install_version() { run_install "$1" "$2" --variables "$3"; }
 
 # run_install PROGRAM ARGUMENT...: with exit code 4 the node runs, and the caller judges its status.
 run_install() {
-    FOGFUN_IN_DEPLOY=yes FOGFUN_SDK=$home/new/sdk "$1" install "${@:2}" 2>&1 | adapt_released_install || [ $? = 4 ]
+    FOGFUN_IN_DEPLOY=yes FOGFUN_SDK=$home/new/sdk "$1" install "${@:2}" 2>&1 || [ $? = 4 ]
 }
 
-# A FogFun of 8ab88cc or earlier ignores FOGFUN_IN_DEPLOY, and advises a user who is logged in on the board.
-adapt_released_install() {
-    sed -u -e '/^The application is installed/,$d; /^copy /d; /^$/d' \
-        -e 's/shows the whole log/on the board &/; s,^/etc/default/fogfun\.,deploy.env and &,'
-}
-
-# install_while_stopped PROGRAM FOLDER VARIABLES: for a FogFun of b7648e9 or earlier, which installs no variables.
-# The new ones lie in /run until the version has started. That FogFun leaves a stopped service stopped if it fails.
-install_while_stopped() {
-    local state code=0 file=/run/fogfun-variables drop_in=/run/systemd/system/fogfun.service.d/variables.conf
-    state=$(systemctl is-active fogfun) || true
-    others=$(systemctl cat fogfun | grep ^EnvironmentFile= | grep -v '=/opt/fogfun/[0-9]') || true
-    content "$3" | write $file
-    systemctl stop fogfun
-    printf '[Service]\nEnvironmentFile=\n%s\nEnvironmentFile=%s\n' "$others" $file | write $drop_in
-    chmod 644 $drop_in
-    run_install "$1" "$2" && attach_variables $file || code=1
-    rm $drop_in $file
-    systemctl daemon-reload
-    [[ $code = 0 || $state = inactive || $state = failed ]] || systemctl restart fogfun
-    return $code
-}
-
-# attach_variables FILE: gives the installed version these variables, as `install --variables` would have.
-attach_variables() {
-    file_of_version=$(installed)/variables
-    write "$file_of_version" <"$1"
-    { cat $drop_ins/installed.conf; echo "EnvironmentFile=$file_of_version"; } | write $drop_ins/installed.conf
-    sync $drop_ins
-}
-
-# Moves the variables of an earlier `deploy` into the installed version. Their values stay the same.
+# Moves the variables that a `deploy` of 0.1.0 has stored into the installed version, as `install --variables`
+# would. They may be the only copy of a password.
 adopt_variables() {
     [ -e $shared_variables ] || return 0
-    [ -z "$(installed)" ] || [ "$(own_variables)" ] || attach_variables $shared_variables
+    if [ "$(installed)" ] && [ -z "$(own_variables)" ]; then
+        file_of_version=$(installed)/variables
+        write "$file_of_version" <$shared_variables
+        { cat $drop_ins/installed.conf; echo "EnvironmentFile=$file_of_version"; } | write $drop_ins/installed.conf
+        sync $drop_ins
+    fi
     systemctl daemon-reload
     rm $shared_variables
 }
@@ -93,7 +62,7 @@ install_package() {
     return 1
 }
 
-# A `deploy` of 0d7a165 or earlier has made the share itself writable, which prevents a start while it is dead.
+# A unit that a `deploy` of 0.1.1 has stored makes the share itself writable, which prevents a start while it is dead.
 update_writable_path() {
     local path
     path=$(content $drop_ins/deploy.conf | sed -n 's/^ReadWritePaths=-//p')

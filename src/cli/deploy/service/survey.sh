@@ -65,7 +65,6 @@ survey_backend() {
     survey_sandbox
     [ -x "$program" ] || return 0
 
-    "$program" status --help | grep -q -e --ready || fact ancient yes
     if [ "$program" = /usr/bin/fogfun ]; then
         dpkg --status fogfun | sed -n 's/^Version: .*+/build /p; s/^Status: .* ok installed$/has fogfun/p'
     else

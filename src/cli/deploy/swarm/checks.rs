@@ -27,6 +27,11 @@ pub(super) fn check(checks: &mut PreflightChecks<'_>) {
     }
     checks.packages(&["docker.io"]);
     image(checks);
+    // One command on a manager stops all boards. The stack's Mosquitto runs on, and keeps the records.
+    if let Some(too_old) = checks.boards_that_prevent_upgrade().first() {
+        let manager = checks.boards.iter().find(|board| board.swarm.is_manager()).unwrap_or(too_old);
+        checks.add_too_old(manager, &format!("sudo docker service rm {}_fogfun", checks.application.name));
+    }
     if checks.have_all_answered() {
         machines(checks);
         replacement(checks);

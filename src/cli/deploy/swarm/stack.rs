@@ -254,7 +254,7 @@ fn literal(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-/// Reads a stack in JSON, or in the YAML of an earlier `deploy`.
+/// Reads a stack in JSON or YAML.
 pub(crate) fn read(text: &str) -> Option<Yaml> {
     yaml::read(text, None, &mut ErrorCollector::new(Arc::new(SourceFile::new("stack.yaml", text)))).pop()
 }

@@ -217,8 +217,6 @@ broker() {
             -c 'umask 077; cat >/tmp/logins && mosquitto_passwd -U /tmp/logins && cat /tmp/logins' <logins)
         quietly docker secret create --label "com.docker.stack.namespace=$name" "$logins" - <<<"$hashes"
     fi
-    # The bundle of a `deploy` of b7648e9 or earlier has only the whole stack, in YAML.
-    [ -e broker.yaml ] || sed '/^  fogfun:/,/^  mosquitto:/c\  mosquitto:' stack.yaml >broker.yaml
     quietly docker stack deploy --resolve-image never --compose-file broker.yaml "$name"
     await_update mosquitto
 }

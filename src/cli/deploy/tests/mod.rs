@@ -194,17 +194,49 @@ fn all_that_is_missing_is_listed_at_once() {
     let text = problems(
         BackendChoice::Service,
         &application,
-        &boards(&["free-kib 5200", "architecture armhf", "ancient yes"]),
+        &boards(&["free-kib 5200", "architecture armhf", "boards 3;running fogfun 0.1.0"]),
     );
     for part in [
         "BROKER=HOST",
         "a has 5 MiB",
         "install -y npm",
         "cross/package --install armhf\n",
-        "c has a FogFun that is too old",
+        "c runs a FogFun older than 0.1.5",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+}
+
+#[test]
+fn a_cluster_that_is_older_than_the_last_release_must_be_stopped_first() {
+    let too_old = "running fogfun 0.1.4+20270104.g54eec73 features 12";
+    let text = problems(BackendChoice::Service, &home(), &cluster([too_old; 3]));
+    assert_eq!(text.matches("sudo systemctl stop fogfun").count(), 3, "{text}");
+    let text = problems(BackendChoice::Swarm, &home(), &cluster([too_old; 3]));
+    assert_eq!(text.matches("sudo docker service rm home_fogfun").count(), 1, "{text}");
+
+    let released = cluster(["running fogfun 0.1.5 features 13"; 3]);
+    let stopped = boards(&[format!("{MEMBER};build 1").as_str(); 3]);
+    let alone = boards(&[&format!("has fogfun;build 1;data yes;name home;{too_old}")]);
+    for boards in [&released, &stopped, &alone] {
+        assert_eq!(problems(BackendChoice::Service, &home(), boards), "");
+    }
+    assert!(plan(BackendChoice::Service, &stopped).starts_with("write a, install abc"));
+}
+
+#[test]
+fn a_board_names_the_features_of_a_node_only_while_that_runs() {
+    let survey =
+        |setting: &str| on_board(BackendChoice::Service, &format!("program=node; {setting}; survey_formats"));
+    let released = "node() { echo fogfun 0.1.5 features 13; }";
+    let early = r#"node() { [ "$1" = --version ] && echo fogfun 0.1.0; }"#;
+    assert_eq!(survey(&format!("{released}; systemctl() {{ true; }}")), "running fogfun 0.1.5 features 13\n");
+    assert_eq!(survey(&format!("{early}; systemctl() {{ true; }}")), "running fogfun 0.1.0\n");
+    assert_eq!(survey(&format!("{early}; systemctl() {{ false; }}")), "");
+    assert_eq!(
+        survey(r#"container=one; docker() { echo fogfun "$@"; }"#),
+        "running fogfun exec one /fogfun describe-formats\n"
+    );
 }
 
 #[test]
@@ -263,34 +295,6 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
     assert!(warning.contains("write --snapshots /mnt/backup."), "{warning}");
 }
 
-/// The texts are those of `8ab88cc`.
-#[test]
-fn the_advice_of_a_released_board_is_adapted_to_deploy() {
-    let adapt = |function: &str, text: &str| {
-        let script = calls::ScriptCall::Probe.script(Some(BackendChoice::Service), "a");
-        let (functions, _) = script.rsplit_once('\n').unwrap();
-        let script = format!("{functions}\n{function} <<<\"$0\"");
-        String::from_utf8(Command::new("bash").args(["-c", &script, text]).output().unwrap().stdout).unwrap()
-    };
-    let installed = "copy       app to /opt/fogfun, with its packages\nrun        systemctl restart fogfun\n\n\
-                     The application is installed, and starts with the board.\n    sudo fogfun status";
-    assert_eq!(adapt("adapt_released_install", installed), "run        systemctl restart fogfun\n");
-    assert_eq!(
-        adapt(
-            "adapt_released_install",
-            "`sudo journalctl -t fogfun` shows the whole log.\n/etc/default/fogfun. It"
-        ),
-        "`sudo journalctl -t fogfun` on the board shows the whole log.\ndeploy.env and /etc/default/fogfun. It\n"
-    );
-    let restored = "/var/lib/fogfun has the state of the snapshot: start the node\nthe snapshot is not whole";
-    assert_eq!(adapt("adapt_released_restore", restored), "the snapshot is not whole\n");
-}
-
-#[test]
-fn a_replica_prints_the_phrase_that_a_released_deploy_waits_for() {
-    assert!(include_str!("../../stateless.rs").contains("\"serving the functions"));
-}
-
 fn stack_with(broker: Option<&str>, targets: &[&str]) -> Stack {
     let secrets = targets.iter().map(|target| ("f".to_owned(), (*target).to_owned())).collect();
     Stack { secrets, node: "n".to_owned(), broker: broker.map(str::to_owned) }
@@ -320,7 +324,7 @@ fn both_stacks_are_fitted_to_the_application() {
 }
 
 #[test]
-fn the_ports_are_found_in_the_yaml_of_an_earlier_deploy() {
+fn the_ports_are_found_in_a_stack() {
     assert_eq!(stack::ports_in(include_str!("../../../../cross/stack-listener.yaml")), [1883, 8883]);
     assert_eq!(stack::ports_in(include_str!("../../../../cross/stack.yaml")), [0; 0]);
 }
