@@ -488,9 +488,6 @@ explain! {
         LinkFull, MessageMalformed =>
             "Another board does not read what this board sends it, or sends messages that this board cannot \
              parse.";
-        ListenerWaits =>
-            "The listener cannot start for the first time while a board runs an older version, or is offline \
-             and may run one.";
     }
 
     "Choose which state continues":

@@ -4,7 +4,7 @@
 //! - A changed program fails the check until it has served once.
 //! - After that, no failure of a function fails a node that is also the broker of its devices.
 //! - The check does not depend on the other boards, because in a Swarm they find a board only while it is
-//!   healthy. So a standby passes without an active board, and so does a listener that waits for boards.
+//!   healthy. So a standby passes without an active board.
 //!   The exception is a board that has no majority because others are too old: its upgrade must roll back.
 
 use fogfun_core::admin::{AlarmKind, Status};
@@ -29,8 +29,8 @@ pub fn check(status: &Status, report: &HealthReport) -> Result<(), FailedCheck> 
         }
     }
     let counts = |problem: &&Problem| match problem.kind {
-        // These stalls do not fail the health check, because restarting the container fixes neither.
-        AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
+        // This stall does not fail the health check, because restarting the container does not fix it.
+        AlarmKind::FlinkRestarted => false,
         // A failing function's messages eventually fill the node's queues. A restart would keep them and only
         // disconnect the listener's clients, so the health check passes.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,

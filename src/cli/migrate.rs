@@ -5,11 +5,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_core::admin::status::BoardStatus;
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::admin::{
-    Action, AdminReply, AdminRequest, IncompleteReasons, Migration, MigrationStatus, Status,
-};
+use fogfun_core::admin::{Action, AdminReply, AdminRequest, IncompleteReasons, Migration, MigrationStatus};
 use fogfun_host::node::start;
 use fogfun_module::BoardProfile;
 
@@ -178,15 +175,12 @@ fn not_found(Migration { function_type, name, .. }: &Migration) -> Failure {
 fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
     let begin = AdminRequest::Migrate { migration: migration.clone() };
     let command = migration.command();
-    let Some(line) = ask::running(data, &AdminRequest::Status)? else {
+    if ask::running(data, &AdminRequest::Status)?.is_none() {
         let first = begin.clone();
         let client = move |ask: &dyn Fn(AdminRequest) -> Option<String>| {
             follow(first, &command, &|request| ask(request).ok_or_else(|| "no answer".to_owned().into()))
         };
         return start::with_offline_node(BoardProfile::default(), data, &begin, client)?.0;
-    };
-    if !begin.only_reads() {
-        require_new_boards(&Status::decode(&line)?, migration)?;
     }
     follow(begin, &command, &|request| match ask::running(data, &request) {
         Ok(Some(line)) => Ok(line),
@@ -196,24 +190,6 @@ fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
             format!("{text}. If the change has started, the node continues it without this command"),
         )),
     })
-}
-
-/// Fails if a board may run an older FogFun, which could not take over during a migration.
-fn require_new_boards(status: &Status, migration: &Migration) -> Result<(), String> {
-    let boards = status.node.cluster.iter().flat_map(|cluster| &cluster.boards);
-    let renames_state = migration.rename().is_some_and(|rename| rename.name.is_some());
-    let may_be_older = |board: &&BoardStatus| {
-        board.lacks_migrations || board.version.is_none() || (renames_state && board.lacks_window_renames)
-    };
-    let names: Vec<&str> = boards.filter(may_be_older).map(|board| board.name.as_str()).collect();
-    if names.is_empty() || status.is_standby() || status.migration().is_some() {
-        return Ok(());
-    }
-    Err(format!(
-        "every board must be able to finish this command, but these boards run an older FogFun or have not \
-         been seen since this board started: {}. Upgrade or start them first",
-        names.join(", ")
-    ))
 }
 
 /// Starts a migration with the request `begin`, and shows its progress until it finishes. `command` is its
@@ -290,29 +266,3 @@ const COUNTED_TIMERS_MAX: u32 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two lines of progress if the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_board_that_may_be_older_is_named() {
-        let boards = json!([
-            { "name": "this board", "version": "0.1.0" },
-            { "name": "attic", "version": "0.1.0", "lacks_migrations": true },
-            { "name": "cellar" },
-            { "name": "shed", "version": "0.1.0", "lacks_window_renames": true },
-        ]);
-        let status = json!({ "node": { "cluster": { "boards": boards } }, "workers": [{}] }).into();
-        let action = Action::Rename { to: "a/c".to_owned(), replace: false };
-        let of_type = Migration { function_type: "a/b".to_owned(), name: None, action };
-        let of_state = Migration { name: Some("hours".to_owned()), ..of_type.clone() };
-        assert!(require_new_boards(&status, &of_state).unwrap_err().contains("cellar, shed. Upgrade"));
-        assert!(
-            require_new_boards(&status, &of_type).unwrap_err().contains("started: attic, cellar. Upgrade")
-        );
-        assert_eq!(require_new_boards(&Status::default(), &of_type), Ok(()));
-    }
-}

@@ -21,13 +21,14 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::value::to_cbor;
-use fogfun_core::support::{ClusterCapabilities, DataFeature, DataFeatures};
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use minicbor::{Decode, Encode};
 
 use super::checkpoint::{CheckpointHash, ReportedCheckpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
 
-/// What a board reports about itself, as a CBOR array. Later versions append optional fields.
+/// What a board reports about itself, as a CBOR array. Later versions append optional fields. The numbers
+/// 21, 27, 30 and 31 must not be used again, because version 0.1.5 still sends them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct PeerInfo {
     /// The host name, which need not be unique.
@@ -67,7 +68,7 @@ pub struct PeerInfo {
     /// The load of the board's helper processes, which run function calls; `None` with `--compute leader`.
     #[n(11)]
     pub compute: Option<ComputeInfo>,
-    /// What would keep the board from [serving](super::fitness); `None` if its version does not say.
+    /// What would keep the board from [serving](super::fitness); `None` unless it is a member.
     #[n(12)]
     pub obstacles: Option<Vec<BoardFault>>,
     /// Names and fingerprints of the binary and the programs that the board runs.
@@ -80,8 +81,8 @@ pub struct PeerInfo {
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
     #[n(15)]
     pub is_log_damaged: Option<bool>,
-    /// The port of the module's MQTT listener, or 0 if it has none. `None` if the board's version is too old
-    /// to read the listener's stored data.
+    /// The port of the module's MQTT listener, or 0 if it has none. Version 0.1.5 takes a board that omits
+    /// this for one that cannot read the listener's data.
     #[n(16)]
     pub listener_port: Option<u16>,
     /// The listener's address, if it is bound to one specific address of the board and not to all interfaces.
@@ -97,10 +98,6 @@ pub struct PeerInfo {
     /// Why the board cannot pass clients on to the leader's listener.
     #[n(20)]
     pub relay_failure: Option<String>,
-    /// Set if the board's version can finish a state migration (a rename or deletion for all ids) that
-    /// another leader began.
-    #[n(21)]
-    pub has_migrations: Option<bool>,
     /// The real board id of a [twin](super::twins), a second process with a copy of a member's data
     /// directory. Set only once the twin is shut out, since it then connects under a random id.
     #[n(22)]
@@ -119,24 +116,13 @@ pub struct PeerInfo {
     /// asks.
     #[n(26)]
     pub admission: Option<JoinPlan>,
-    /// Set if the board's version can finish a migration that rewrites the messages of windows.
-    #[n(27)]
-    pub renames_windows: Option<bool>,
-    /// The board's periodic snapshots; `None` if its version does not say.
+    /// The board's periodic snapshots; `None` until it has reported them.
     #[n(28)]
     pub snapshots: Option<SnapshotsInfo>,
-    /// The memory of each of the board's workers, from which its size limits follow. `None` if its version
-    /// has only the default limits.
+    /// The memory of each of the board's workers, from which its size limits follow.
     #[n(29)]
     pub worker_memory_bytes: Option<u64>,
-    /// Set if the board's version can handle the stored requests to an HTTP egress that expect an answer.
-    #[n(30)]
-    pub answers_questions: Option<bool>,
-    /// Set if the board's version can fill the named placeholders of an HTTP egress.
-    #[n(31)]
-    pub fills_parameters: Option<bool>,
-    /// The [`DataFeatures`] that the board's version supports. Older versions omit this, and set one field
-    /// per feature, such as `has_migrations`.
+    /// The [`DataFeatures`] that the board's version supports.
     #[n(32)]
     pub features: Option<u8>,
     /// Set while the board has little room left on its disk or in its base.
@@ -148,10 +134,6 @@ impl PeerInfo {
     /// An otherwise empty report that lists the features of this version and the workers' memory.
     pub fn for_this_version(worker_memory_bytes: u64) -> Self {
         Self {
-            has_migrations: Some(true),
-            renames_windows: Some(true),
-            answers_questions: Some(true),
-            fills_parameters: Some(true),
             features: Some(DataFeatures::ALL.0),
             worker_memory_bytes: Some(worker_memory_bytes),
             ..Self::default()
@@ -159,14 +141,8 @@ impl PeerInfo {
     }
 
     pub fn support(&self) -> ClusterCapabilities {
-        let features = match self {
-            Self { features: Some(count), .. } => DataFeatures(*count),
-            Self { fills_parameters: Some(_), .. } => DataFeatures::before(DataFeature::SharedSessions),
-            Self { answers_questions: Some(_), .. } => DataFeatures::before(DataFeature::Parameters),
-            Self { renames_windows: Some(_), .. } => DataFeatures::before(DataFeature::Questions),
-            Self { has_migrations: Some(_), .. } => DataFeatures::before(DataFeature::WindowRenames),
-            _ => DataFeatures::NONE,
-        };
+        // A member that is too old gets none of the data, so it limits no feature.
+        let features = DataFeatures(self.features.unwrap_or(0)).max(DataFeatures::LAST_RELEASE);
         ClusterCapabilities {
             features,
             sizes: SizeLimits::from_memory(self.worker_memory_bytes.unwrap_or(0)),

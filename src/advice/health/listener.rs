@@ -9,16 +9,6 @@ pub(super) fn check_listener(status: &Status) -> Vec<Problem> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let mut problems = Vec::new();
 
-    if !listener.older_boards.is_empty() {
-        let boards = listener.older_boards.join(", ");
-        let text = format!(
-            "No client can connect. The listener waits for boards that may be too old to read its data: \
-             {boards}"
-        );
-        let advice = "Upgrade or start these boards. The listener then starts automatically.";
-        problems.push(Problem::new(AlarmKind::ListenerWaits, text, advice).halting());
-    }
-
     for trouble in listener.recent(status.node.runtime_ms) {
         if let Some(kind) = trouble.kind.known()
             && let Some(advice) = advice_for(kind)
@@ -146,11 +136,6 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_waits_for_an_older_board_is_stalled() {
-        assert_eq!(headline(&json!({ "older_boards": ["attic"] })), "Stalled: 1 problem needs attention");
-    }
-
-    #[test]
     fn a_record_that_was_dropped_for_its_size_needs_the_operator() {
         let listener = json!({ "troubles": [{ "kind": "packet-too-large" }] });
         assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
@@ -215,20 +200,17 @@ mod tests {
     }
 
     #[test]
-    fn only_recent_losses_and_older_boards_need_the_operator() {
+    fn only_recent_losses_need_the_operator() {
         let trouble = |kind, last_ms| json!({ "kind": kind, "last_ms": last_ms });
         let troubles = [
             trouble("retained-full", 0),
             trouble("login-refused", 700_000),
             trouble("listener-full", 700_000),
         ];
-        let listener = json!({ "older_boards": ["attic"], "troubles": troubles });
+        let listener = json!({ "troubles": troubles });
         let workers = json!([{ "sessions": [{ "listener": listener }] }]);
         let problems =
             check_listener(&json!({ "node": { "runtime_ms": 700_000 }, "workers": workers }).into());
-        assert_eq!(
-            problems.into_iter().map(|problem| problem.kind).collect::<Vec<_>>(),
-            ["listener-waits", "listener-full"]
-        );
+        assert_eq!(problems.into_iter().map(|problem| problem.kind).collect::<Vec<_>>(), ["listener-full"]);
     }
 }

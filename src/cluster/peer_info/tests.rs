@@ -211,8 +211,7 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     let table = |board, row| GossipTable::new(Instant::MIN, BoardId(board), 1, row);
     let mut own = table(1, PeerInfo::for_this_version(900 * MIB));
     let newer = PeerInfo { features: Some(u8::MAX), ..PeerInfo::for_this_version(500 * MIB) };
-    let released =
-        PeerInfo { features: None, fills_parameters: None, ..PeerInfo::for_this_version(950 * MIB) };
+    let released = PeerInfo { features: Some(13), ..PeerInfo::for_this_version(950 * MIB) };
     for mut other in [table(2, newer), table(3, PeerInfo::default()), table(4, released)] {
         other.handle_opened(BoardId(1));
         own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
@@ -222,13 +221,13 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
         features,
         sizes: SizeLimits::from_memory(memory_mib * MIB),
     };
-    let unknown = support(DataFeatures::before(DataFeature::Questions), 700);
+    let unknown = support(DataFeatures(14), 700);
     let found = |boards: &[u64]| own.support(&Members::new(boards.iter().copied().map(BoardId)), unknown);
     assert_eq!(found(&[1]), support(DataFeatures::ALL, 900));
     assert_eq!(found(&[1, 2]), support(DataFeatures::ALL, 500));
-    assert_eq!(found(&[1, 2, 3]), support(DataFeatures::NONE, 0));
-    assert_eq!(found(&[1, 4]), support(DataFeatures::before(DataFeature::Parameters), 900));
-    assert_eq!(found(&[1, 2, 4]), support(DataFeatures::before(DataFeature::Parameters), 500));
+    assert_eq!(found(&[1, 2, 3]), support(DataFeatures::LAST_RELEASE, 0));
+    assert_eq!(found(&[1, 4]), support(DataFeatures::LAST_RELEASE, 900));
+    assert_eq!(found(&[1, 2, 4]), support(DataFeatures::LAST_RELEASE, 500));
 
     let short = PeerInfo { is_short_of_room: Some(true), ..PeerInfo::default() }.support();
     assert!(found(&[1]).common(short).is_short_of_room);

@@ -178,7 +178,6 @@ catalogue! {
         BoardsDisagree = "boards-disagree",
         LinkFull = "link-full",
         MessageMalformed = "message-malformed",
-        ListenerWaits = "listener-waits",
         LeftOut = "left-out",
         StateElsewhere = "state-elsewhere",
         SecondCluster = "second-cluster",

@@ -9,9 +9,6 @@ use super::sites::{RivalStatus, SiteReport, SitesStatus};
 #[serde(default)]
 pub struct ListenerStatus {
     pub is_serving: bool,
-    /// Boards that may be too old to read the listener's data. The listener waits for them before it stores
-    /// anything.
-    pub older_boards: Vec<String>,
     pub connected: u64,
     /// The number of persistent sessions whose client is not connected.
     pub absent: u64,

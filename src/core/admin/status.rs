@@ -663,16 +663,6 @@ pub struct BoardStatus {
     /// board.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_code: Vec<String>,
-    /// Set if the reporting board's module uses the MQTT listener, and this member's version is not known to
-    /// be able to read the listener's stored data.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_listener: bool,
-    /// Set if this member's version is too old to continue a state migration after a takeover.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_migrations: bool,
-    /// Set if this member's version is too old to continue the rename of a state that holds time windows.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_window_renames: bool,
     /// Set if this member's file of the MQTT listener's users differs from the reporting board's.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_other_users: bool,

@@ -24,7 +24,7 @@ use fogfun_cluster::{
 use fogfun_core::admin::status::ClusterStatus;
 use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind};
 use fogfun_core::compute::message::SchedulerMessage as ComputeMessage;
-use fogfun_core::support::{ClusterCapabilities, DataFeature};
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_process::clock::{monotonic_micros, now, wall_ms};
 use fogfun_process::inbox::Inbox;
 use fogfun_store::StoreStatus;
@@ -224,18 +224,6 @@ impl MemberThread {
         last.replace(self.member.table().support(&status.members, last.get()))
     }
 
-    /// A member that has gossiped nothing since this board's start supports what all members did before.
-    fn status(&self) -> ClusterStatus {
-        let mut status = self.view().status(&self.wiring.set_aside);
-        // The listener is older than the first of these features.
-        if self.wiring.support.get().features.has(DataFeature::Migrations) {
-            for silent in status.boards.iter_mut().filter(|board| board.version.is_none()) {
-                silent.lacks_listener = false;
-            }
-        }
-        status
-    }
-
     fn remember_names(&mut self) {
         let names = self.view().known_names();
         self.wiring.names.replace(names);
@@ -309,7 +297,7 @@ impl MemberThread {
                     self.send(to, &Frame::Compute(bytes.into()));
                 }
             }
-            MemberCommand::Status(answer) => answer(self.status()),
+            MemberCommand::Status(answer) => answer(self.view().status(&self.wiring.set_aside)),
             MemberCommand::Boards { request, answer } => {
                 answer(boards::change(&mut self.member, &self.links, &self.wiring.names, request));
                 self.drain();

@@ -382,7 +382,12 @@ impl BoardContext {
     fn take_over(&self, services: EarlyServices, lead: LeaderStartupState) -> Result<(), RunError> {
         self.commands.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.inboxes.main, &self.commands);
-        readiness::watch_versions(&self.application, &self.executor, &services.inboxes.main, &self.commands);
+        readiness::watch_for_gateway(
+            &self.application,
+            &self.executor,
+            &services.inboxes.main,
+            &self.commands,
+        );
 
         let joined = PromotionResources {
             executor: Rc::clone(&self.executor),

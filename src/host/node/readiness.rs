@@ -1,5 +1,5 @@
 //! Tells the member thread which code and MQTT users files this board has, and whether its functions work.
-//! Tells the listener and the gateway to Flink which boards run older code.
+//! Tells the workers and the gateway to Flink which boards are unreachable or run another module.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,14 +18,11 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_disk::files::hash;
 use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
-use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::ListenerInput;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
 use crate::cluster::member::{MemberCommand, MemberInbox};
-use crate::connections::listener::input_event;
 use crate::event::ShellEvent;
 use crate::operator::admin;
 use crate::programs::fingerprint::{hash_binary, hash_programs};
@@ -82,45 +79,25 @@ pub(super) fn watch(
     executor.spawn(task).detach();
 }
 
-/// Starts a task that tells the listener and the Flink gateway which members run an older version, and so may
-/// not understand the data that these two store.
-pub(super) fn watch_versions(
+/// If the module has a gateway to Flink, starts a task that tells it which members are not ready for a move.
+pub(super) fn watch_for_gateway(
     module: &Application,
     executor: &LocalExecutor<'static>,
     main: &Arc<Inbox<ShellEvent>>,
     commands: &Arc<Inbox<MemberCommand>>,
 ) {
-    let listener = module.connectors_of_kind::<ListenerConfig>().pop().map(|(connector, _)| connector);
-    let gateway =
-        module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway).map(ConnectorIndex);
+    let gateway = module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway);
+    let Some(connector) = gateway.map(ConnectorIndex) else { return };
     let main = Arc::clone(main);
     let commands = Arc::clone(commands);
 
     let task = async move {
-        // The listener needs the list of outdated boards only until it has started. The gateway always needs
-        // it, because a move to Flink may begin at any time.
-        let is_done = Arc::new(AtomicBool::new(listener.is_none()));
-        while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
+        loop {
             let main = Arc::clone(&main);
-            let is_done = Arc::clone(&is_done);
             commands.push(MemberCommand::Status(Box::new(move |cluster: ClusterStatus| {
-                if let Some(connector) = gateway {
-                    let message = DriverMessage::new(lagging_boards(&cluster));
-                    main.push(ShellEvent::DriverMessage {
-                        connector,
-                        group: KeyGroup::from_id(GATEWAY.as_str()),
-                        message,
-                    });
-                }
-
-                if let Some(connector) = listener
-                    && !is_done.load(Ordering::Relaxed)
-                {
-                    let older = cluster.boards.into_iter().filter(|board| board.lacks_listener);
-                    let older: Vec<_> = older.map(|board| board.name).collect();
-                    is_done.store(older.is_empty(), Ordering::Relaxed);
-                    main.push(input_event(connector, ListenerInput::OlderBoards(older)));
-                }
+                let group = KeyGroup::from_id(GATEWAY.as_str());
+                let message = DriverMessage::new(lagging_boards(&cluster));
+                main.push(ShellEvent::DriverMessage { connector, group, message });
             })));
             Timer::after(POLL_INTERVAL).await;
         }
@@ -155,15 +132,11 @@ pub(super) fn watch_modules(
     executor.spawn(task).detach();
 }
 
-/// Lists the boards that may not support a move to Flink. A version without a gateway cannot load this
-/// module, so a board that runs the same module supports a move.
+/// Lists the boards that may not support a move to Flink. A board that runs the same module supports it.
 fn lagging_boards(cluster: &ClusterStatus) -> BoardsUnreadyForMove {
     let silent = cluster.boards.iter().filter(|board| board.away_ms.is_some() || board.version.is_none());
     let away = silent.map(|board| format!("the board {} is unreachable", board.name));
-    let other = cluster
-        .other_module
-        .iter()
-        .map(|name| format!("the board {name} runs a different module or an older FogFun"));
+    let other = cluster.other_module.iter().map(|name| format!("the board {name} runs a different module"));
     BoardsUnreadyForMove(away.chain(other).collect())
 }
 

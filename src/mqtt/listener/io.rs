@@ -1,7 +1,7 @@
 //! The inputs and outputs that the listener exchanges with the code that owns its sockets, in batches.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,9 +15,6 @@ use super::access::AccessList;
 pub enum ListenerInput {
     /// The operator has run `doctor --accept`, so `status` stops reporting the records lost in a restore.
     LossAccepted,
-    /// The boards of the cluster that may run a version too old to read the listener's stored data. A
-    /// listener that has never stored anything waits until this list is empty before it accepts clients.
-    OlderBoards(Vec<String>),
     /// The access list, at the start and after each change of its file. A listener with `accessFile` accepts
     /// no clients until it has received this.
     Access(Arc<AccessList>),
@@ -48,7 +45,8 @@ pub enum ListenerInput {
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: FirstContactTime,
+        /// When the connection first reached any board, on the runtime clock. It may have waited there for long.
+        reached: Instant,
         route: ClientRoute,
     },
     /// The client of a new connection speaks TLS. This input comes before the first bytes.
@@ -100,23 +98,6 @@ pub enum ListenerInput {
     },
 }
 
-/// When a connection first reached any board, on the node's runtime clock. It may have waited there for long.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FirstContactTime {
-    At(Instant),
-    /// The connection arrived before this time, at which a follower passed it on. Followers of older versions
-    /// do not report a connection's age.
-    Before(Instant),
-}
-
-impl FirstContactTime {
-    pub fn latest(self) -> Instant {
-        match self {
-            Self::At(time) | Self::Before(time) => time,
-        }
-    }
-}
-
 /// The way on which a connection reaches the listener. If a device returns on another route, the listener
 /// assumes that a board has failed, and not the device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,8 +106,6 @@ pub enum ClientRoute {
     Direct,
     /// A standby forwards the connection. It draws this number anew whenever it has dropped its clients.
     Standby(u64),
-    /// A standby of version 0.1.4 or older, which sends no such number, forwards it from this address.
-    OlderStandby(IpAddr),
 }
 
 /// The listener's commands for its sockets. One for a closed connection has no effect, except that an `Admit`

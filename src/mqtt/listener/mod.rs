@@ -48,7 +48,6 @@ mod storage_format;
 mod wire;
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub use access::{AccessError, AccessList};
@@ -77,7 +76,6 @@ pub(super) use records::record;
 use records::record::{POSTED_TYPES, Record};
 pub use retained::StoredRetained;
 use routing::connectors::SubscribedConnectors;
-use routing::retained_for_ingresses::mark_key;
 use server::Server;
 use sessions::session::Session;
 pub use storage_format::CLIENT_ID_BYTES_MAX;
@@ -119,21 +117,14 @@ impl ConnectorConfig for ListenerConfig {
 
     fn open(self: Arc<Self>, _: Instant, start: ConnectorStart<'_>) -> Box<dyn Connector> {
         let is_outdated = matches!(start.start, SessionStart::Clean | SessionStart::Alone { is_clean: true });
-        Box::new(ListenerConnector::new(
-            self,
-            &start,
-            ListenerPhase::Unread { is_outdated, older_boards: None, users: None },
-        ))
+        Box::new(ListenerConnector::new(self, &start, ListenerPhase::Unread { is_outdated, users: None }))
     }
 
     /// Opens the listener although its stored data is damaged. It then only forwards QoS 0 between its
     /// clients.
     fn open_without_storage(self: Arc<Self>, start: ConnectorStart<'_>) -> Option<Box<dyn Connector>> {
-        let mut listener = ListenerConnector::new(
-            self,
-            &start,
-            ListenerPhase::Unread { is_outdated: false, older_boards: None, users: None },
-        );
+        let mut listener =
+            ListenerConnector::new(self, &start, ListenerPhase::Unread { is_outdated: false, users: None });
         listener.state.is_damaged = true;
         Some(Box::new(listener))
     }
@@ -148,11 +139,9 @@ struct ListenerConnector {
 }
 
 enum ListenerPhase {
-    /// The listener has not read its stored sessions yet. `older_boards` and `users` are `None` until the I/O
-    /// layer has sent them.
+    /// The listener has not read its stored sessions yet. `users` is `None` until the I/O layer has sent them.
     Unread {
         is_outdated: bool,
-        older_boards: Option<Vec<String>>,
         users: Option<Arc<BTreeSet<String>>>,
     },
     /// Before it accepts clients, the listener delivers the retained values to the ingresses' new topic
@@ -211,9 +200,6 @@ impl Connector for ListenerConnector {
         };
         for input in inputs {
             match (input, &mut self.phase) {
-                (ListenerInput::OlderBoards(names), ListenerPhase::Unread { older_boards, .. }) => {
-                    *older_boards = Some(names.clone())
-                }
                 (ListenerInput::Users(names), ListenerPhase::Unread { users, .. }) => {
                     *users = Some(Arc::clone(names))
                 }
@@ -356,9 +342,6 @@ impl ListenerConnector {
     fn listener_status(&self) -> ListenerStatus {
         let mut status = status::collect(&self.server, &self.state);
         status.is_serving = matches!(self.phase, ListenerPhase::Serving);
-        if let ListenerPhase::Unread { older_boards: Some(names), .. } = &self.phase {
-            status.older_boards.clone_from(names);
-        }
         if self.is_open() {
             let Server { hub, sessions, dispatcher, .. } = &self.server;
             status.sites = hub.sites_status(sessions, dispatcher, &self.state);
@@ -380,19 +363,11 @@ impl ListenerPhase {
             return context.state.wire.push(SocketCommand::Ready);
         }
 
-        if let Self::Unread { is_outdated, older_boards, users } = self {
+        if let Self::Unread { is_outdated, users } = self {
             if context.state.config.sites.is_some() && users.is_none() {
                 return;
             }
-            // Store nothing while the cluster has older boards, which could not read the log if elected. If
-            // the listener's keys exist already, waiting no longer helps.
-            let mut may_store = older_boards.as_ref().is_some_and(Vec::is_empty);
-            context.scan(&mark_key(), &[], &mut |_, _| {
-                may_store = true;
-                ControlFlow::Break(())
-            });
-
-            if may_store && server.recover(*is_outdated, context).is_some() {
+            if server.recover(*is_outdated, context).is_some() {
                 if let Some(users) = users {
                     hub::users::follow(users, server, context);
                 }

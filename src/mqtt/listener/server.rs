@@ -79,8 +79,8 @@ impl Server {
 
     pub(super) fn handle_input(&mut self, input: ListenerInput, context: &mut ListenerContext<'_>) {
         match input {
-            // Nothing to do: `ListenerConnector::handle_driver_message` has already applied these inputs.
-            ListenerInput::OlderBoards(_) | ListenerInput::Access(_) => {}
+            // Nothing to do: `ListenerConnector::handle_driver_message` has already applied this input.
+            ListenerInput::Access(_) => {}
             ListenerInput::Users(users) => hub::users::follow(&users, self, context),
             ListenerInput::SomeUsers(users) => hub::users::add(&users, self, context),
             ListenerInput::Revoked(users) => self.revoke(&users, context),

@@ -426,7 +426,6 @@ impl Simulation {
         let machines = Engine { coordinator, workers: board_workers };
         board.running = Some(ActiveNode { machines, recovered_bytes });
         self.post_all_again();
-        self.start_listener(index);
         self.tell_gateway(index, Vec::new());
         self.show_wall_clock(index);
         for worker in 0..workers {

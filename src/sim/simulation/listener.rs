@@ -15,7 +15,7 @@ use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, ListenerInput, SocketCommand};
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 
 use super::members::LeaderAction;
@@ -117,13 +117,6 @@ impl Simulation {
             && let Some(board) = self.serving()
         {
             self.crash(board);
-        }
-    }
-
-    /// Tells a listener that all boards can read its keys.
-    pub(super) fn start_listener(&mut self, board: BoardIndex) {
-        if self.application.listener.is_some() {
-            self.tell_listener(board, self.now, ListenerInput::OlderBoards(Vec::new()));
         }
     }
 
@@ -287,15 +280,11 @@ impl Simulation {
         self.listener.sockets.insert(link, Socket { board, connection, unread: None, held_bytes: 0 });
         match self.listener.delayed.remove(&link) {
             Some(delayed) => self.pass_delayed(board, link, connection, delayed),
-            None => self.tell_opened(
-                board,
-                connection,
-                FirstContactTime::At(self.boards[board.0].runtime(self.now)),
-            ),
+            None => self.tell_opened(board, connection, self.boards[board.0].runtime(self.now)),
         }
     }
 
-    /// The standby tells the connection's age, or is too old for that. If it does, the close may be lost.
+    /// The standby tells the connection's age. The close may be lost.
     fn pass_delayed(
         &mut self,
         board: BoardIndex,
@@ -304,22 +293,19 @@ impl Simulation {
         delayed: DelayedBytes,
     ) {
         let runtime = self.boards[board.0].runtime(self.now);
-        let is_standby_older = self.random.u8(0..4) == 0;
         let reached = if self.plan.mistake == PlantedMistake::Listener(ListenerMistake::AdmitsOutdated) {
-            FirstContactTime::At(runtime)
-        } else if is_standby_older {
-            FirstContactTime::Before(runtime)
+            runtime
         } else {
-            FirstContactTime::At(runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN))
+            runtime.checked_sub(self.now - delayed.since).unwrap_or(Instant::MIN)
         };
         self.tell_opened(board, connection, reached);
         self.tell_listener(board, self.now, ListenerInput::Received { connection, bytes: delayed.bytes });
-        if is_standby_older || self.random.bool() {
+        if self.random.bool() {
             self.arrive_at_listener(BrokerInput::Closed { connection: link });
         }
     }
 
-    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: FirstContactTime) {
+    fn tell_opened(&mut self, board: BoardIndex, connection: ConnectionNumber, reached: Instant) {
         let peer = ([10, 0, 0, 1], 1_000).into();
         let route = ClientRoute::Direct;
         self.tell_listener(board, self.now, ListenerInput::Opened { connection, peer, reached, route });

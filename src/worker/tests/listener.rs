@@ -35,7 +35,7 @@ use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, DriverMessage
 use fogfun_core::limits::WorkerLimits;
 use fogfun_module::{Application, Specification};
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, ListenerInput, SocketCommand};
 use packets::*;
 
 use super::bench::{Bench, Ear, OUT, limits, module};
@@ -138,7 +138,7 @@ impl Rig {
             let list = fogfun_mqtt::listener::AccessList::read(b"pattern #").unwrap();
             self.input(ListenerInput::Access(Arc::new(list)));
         }
-        self.input(ListenerInput::OlderBoards(Vec::new()));
+        self.route();
     }
 
     fn change_module(&mut self, yaml: &str) {
@@ -213,16 +213,16 @@ impl Rig {
     }
 
     fn open(&mut self) -> usize {
-        self.open_since(FirstContactTime::At(self.bench.now))
+        self.open_since(self.bench.now)
     }
 
     /// Opens a connection that has reached a board earlier.
-    fn open_since(&mut self, reached: FirstContactTime) -> usize {
+    fn open_since(&mut self, reached: embassy_time::Instant) -> usize {
         let address = [10, 0, 0, u8::try_from(self.sockets.len() % 256).unwrap()];
         self.open_from(address.into(), reached, ClientRoute::Direct)
     }
 
-    fn open_from(&mut self, address: IpAddr, reached: FirstContactTime, route: ClientRoute) -> usize {
+    fn open_from(&mut self, address: IpAddr, reached: embassy_time::Instant, route: ClientRoute) -> usize {
         let number = self.sockets.len();
         let connection = ConnectionNumber(number as u64);
         self.sockets.push(Socket::default());

@@ -14,7 +14,7 @@ use fogfun::connector::{
     WorkerApi,
 };
 use fogfun::mqtt::listener::ListenerConfig;
-use fogfun::mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
+use fogfun::mqtt::listener::io::{ClientRoute, ListenerInput, SocketCommand};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
@@ -49,7 +49,7 @@ pub fn run(data: &[u8]) {
             worker.inputs.push(ListenerInput::Opened {
                 connection,
                 peer,
-                reached: FirstContactTime::At(now),
+                reached: now,
                 route: ClientRoute::Direct,
             });
             connection
@@ -83,7 +83,6 @@ impl Worker {
         let config =
             ListenerConfig { memory_bytes: 1 << 20, stored_bytes_max: 1 << 16, ..Default::default() };
         let mut listener = Arc::new(config).open(now, opening);
-        self.inputs.push(ListenerInput::OlderBoards(Vec::new()));
         self.serve(now, &mut *listener);
         listener
     }

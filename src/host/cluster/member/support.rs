@@ -2,13 +2,13 @@
 //!
 //! A process learns what a member supports from gossip, so it knows nothing about a member that has been
 //! offline since the process started. The last result is therefore stored in files, and used for such a
-//! member. Otherwise, if one board did not come back after a power cut, the size limits would drop and all
-//! requests to web services would fail.
+//! member. Otherwise, if one board did not come back after a power cut, the size limits and the
+//! features would drop.
 
 use std::path::{Path, PathBuf};
 
 use fogfun_core::limits::SizeLimits;
-use fogfun_core::support::{ClusterCapabilities, DataFeature, DataFeatures};
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use fogfun_process::detach;
 
 use crate::cluster::exclusion_markers;
@@ -21,12 +21,8 @@ pub struct StoredCapabilities {
 impl StoredCapabilities {
     pub fn read(data: &Path) -> Self {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
-        let features = match read(FEATURES_FILE).as_str() {
-            // An earlier version wrote `false` to this file to record that all members support the feature
-            // "questions" (requests to web services).
-            "false" => DataFeatures::before(DataFeature::Parameters),
-            count => count.parse().map_or(DataFeatures::NONE, DataFeatures),
-        };
+        // After an upgrade with all boards stopped, the file has the features of a version that no member runs.
+        let features = DataFeatures(read(FEATURES_FILE).parse().unwrap_or(0)).max(DataFeatures::LAST_RELEASE);
         let sizes = SizeLimits::from_memory(read(MEMORY_FILE).parse().unwrap_or(0));
         Self {
             support: ClusterCapabilities { features, sizes, is_short_of_room: false },
@@ -64,18 +60,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_this_version_or_the_last_release_has_saved_is_read() {
+    fn what_was_saved_is_read_and_has_at_least_the_features_of_the_last_release() {
         let data = tempfile::tempdir().unwrap();
         for memory_bytes in [0, 200_000_007, u64::MAX] {
             let support = ClusterCapabilities::newest(SizeLimits::from_memory(memory_bytes));
             save(data.path(), support);
             assert_eq!(StoredCapabilities::read(data.path()).get(), support);
         }
-        for (text, has_questions) in [("false", true), ("true", false)] {
+        for text in ["", "false", "9", "13"] {
             std::fs::write(data.path().join(FEATURES_FILE), text).unwrap();
             let features = StoredCapabilities::read(data.path()).get().features;
-            assert_eq!(features.has(DataFeature::Questions), has_questions);
-            assert!(!features.has(DataFeature::Parameters));
+            assert_eq!(features, DataFeatures::LAST_RELEASE);
         }
     }
 }

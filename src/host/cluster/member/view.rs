@@ -13,7 +13,7 @@ use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
 use fogfun_core::admin::wording::is_or_are;
-use fogfun_core::support::{DataFeature, DataFeatures};
+use fogfun_core::support::DataFeatures;
 use fogfun_process::clock::wall_ms;
 
 use super::BoardNames;
@@ -172,7 +172,6 @@ impl<'m> StatusView<'m> {
         let away = self.membership.away_since(board);
         let away = away.map(|since| (super::now() - since).as_millis());
         let peer_info = self.table.get(board);
-        let lacks = |feature| peer_info.is_some_and(|it| !it.support().features.has(feature));
 
         BoardStatus {
             name: self.name_of(board),
@@ -187,10 +186,6 @@ impl<'m> StatusView<'m> {
             obstacles: self.faults_of(board, |peer_info| &peer_info.obstacles),
             given_up: peer_info.and_then(|peer_info| peer_info.given_up),
             other_code: self.other_code(board),
-            lacks_listener: self.member.about().listener_port.is_some_and(|port| port > 0)
-                && peer_info.is_none_or(|peer_info| peer_info.listener_port.is_none()),
-            lacks_migrations: lacks(DataFeature::Migrations),
-            lacks_window_renames: lacks(DataFeature::WindowRenames),
             has_other_users: (self.member.about().users)
                 .zip(peer_info.and_then(|peer_info| peer_info.users))
                 .is_some_and(|(own, other)| own != other && board != self.own() && away.is_none()),

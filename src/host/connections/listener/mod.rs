@@ -36,7 +36,7 @@ use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::users::PasswordFile;
 use fogfun_mqtt::listener::ListenerConfig;
-use fogfun_mqtt::listener::io::{ClientRoute, FirstContactTime, ListenerInput, SocketCommand};
+use fogfun_mqtt::listener::io::{ClientRoute, ListenerInput, SocketCommand};
 use fogfun_process::clock::ClockAnchor;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
@@ -88,9 +88,7 @@ pub fn start(
         lingering: VecDeque::new(),
         touched: Vec::new(),
         transfers: WriteProgressMonitor::default(),
-        // A single board tells the listener at once that no board runs an older version. In a cluster, that
-        // list comes later from the member thread.
-        inputs: if relay.is_some() { Vec::new() } else { vec![ListenerInput::OlderBoards(Vec::new())] },
+        inputs: Vec::new(),
         relay,
         events: Vec::with_capacity(SOCKETS_PER_TURN),
         buffer: vec![0; READ_BYTES_MAX],
@@ -408,11 +406,8 @@ impl ListenerSockets {
     fn on_passed(&mut self, connection: ConnectionNumber, passed: &ProxyLine) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.peer = passed.peer;
-        socket.source = if passed.waited.is_some() { PeerKind::Follower } else { PeerKind::OlderFollower };
-        let reached = passed.waited.map_or(FirstContactTime::Before(socket.established_at), |waited| {
-            let reached_at = socket.established_at.checked_sub(waited);
-            FirstContactTime::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
-        });
+        socket.source = PeerKind::Follower;
+        let reached = socket.established_at.checked_sub(passed.waited).unwrap_or(embassy_time::Instant::MIN);
         self.inputs.push(ListenerInput::Opened {
             connection,
             peer: passed.peer,
@@ -571,7 +566,7 @@ impl ListenerSockets {
         self.inputs.push(ListenerInput::Opened {
             connection,
             peer,
-            reached: FirstContactTime::At(established_at),
+            reached: established_at,
             route: ClientRoute::Direct,
         });
         if transport == Transport::Tls {

@@ -6,12 +6,11 @@
 //! ```
 //! The relay parses no MQTT, so every acknowledgement still comes from the leader. `waited` is the time from
 //! the client's handshake to the relay's own with the leader, in milliseconds. The leader uses it to
-//! recognise a connection that its client has since replaced. Older leaders ignore this field, and older
-//! followers omit it.
+//! recognise a connection that its client has since replaced.
 //!
 //! A *run* of the relay lasts until it drops all its connections, and has a random number. The leader
 //! compares these numbers to see that a device returns through another board, or through one that has lost
-//! the device unnoticed. Versions up to 0.1.4 neither send nor read this field.
+//! the device unnoticed.
 //!
 //! A TLS client is forwarded to the same port of the leader as all other clients, with the word `tls` right
 //! after `waited`. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
@@ -64,8 +63,8 @@ pub struct RelayState {
 pub(super) struct ProxyLine {
     /// The client's address.
     pub(super) peer: SocketAddr,
-    /// How long the connection has waited at the follower; `None` if the follower runs an older version.
-    pub(super) waited: Option<embassy_time::Duration>,
+    /// How long the connection has waited at the follower.
+    pub(super) waited: embassy_time::Duration,
     pub(super) transport: Transport,
     pub(super) route: ClientRoute,
     /// The length of the PROXY line in bytes, including its line ending.
@@ -137,15 +136,14 @@ impl RelayState {
         let mut words = str::from_utf8(&rest[..length]).ok()?.trim_end().split(' ').peekable();
         let address = words.nth(1)?.parse().ok()?;
         let port = words.nth(1)?.parse().ok()?;
-        let waited_ms = words.nth(1).and_then(|word| word.parse::<u32>().ok());
-        let waited = waited_ms.map(|ms| embassy_time::Duration::from_millis(ms.into()));
+        let waited_ms: u32 = words.nth(1)?.parse().ok()?;
         let transport = if words.next_if_eq(&TLS).is_some() { Transport::Tls } else { Transport::Plain };
-        let run = words.next().and_then(|word| word.strip_prefix(RUN)?.parse().ok());
+        let run = words.next()?.strip_prefix(RUN)?.parse().ok()?;
         Some(ProxyLine {
             peer: SocketAddr::new(address, port),
-            waited,
+            waited: embassy_time::Duration::from_millis(waited_ms.into()),
             transport,
-            route: run.map_or(ClientRoute::OlderStandby(board), ClientRoute::Standby),
+            route: ClientRoute::Standby(run),
             length: PROXY.len() + length + 1,
         })
     }

@@ -54,8 +54,6 @@ pub(super) enum PeerKind {
     /// A follower that forwards a client. It closes the connection normally if its client closed, and
     /// otherwise resets it.
     Follower,
-    /// An older follower that always closes the connection normally, even if its client is still connected.
-    OlderFollower,
 }
 
 /// The framing around the client's MQTT packets, inside TLS if the connection uses TLS.
@@ -217,7 +215,6 @@ impl ClientSocket {
         match self.source {
             PeerKind::Client => false,
             PeerKind::Follower => self.is_broken,
-            PeerKind::OlderFollower => true,
         }
     }
 

@@ -90,7 +90,7 @@ impl FollowerLoop {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
         let mut support = ClusterCapabilities {
-            features: DataFeatures::NONE,
+            features: DataFeatures::LAST_RELEASE,
             ..ClusterCapabilities::newest(SizeLimits::DEFAULT)
         };
         loop {

@@ -162,8 +162,8 @@ fn write_cursor(key: Vec<u8>, filter: &str, after: Option<&[u8]>, context: &mut 
     context.worker.keys().write(key, Some(to_cbor(&value)));
 }
 
-/// The marker key that the listener stores with its first commit. If it exists, the listener has stored data
-/// before, so it need not wait for older boards to be upgraded.
-pub(crate) fn mark_key() -> Vec<u8> {
+/// The marker key that the listener stores with its first commit. Without it, a leader of version 0.1.5 would
+/// accept no clients while a member is silent.
+fn mark_key() -> Vec<u8> {
     filter_key(DISPATCHER, "")
 }

@@ -200,7 +200,7 @@ impl Session {
         self.is_expected = false;
         self.has_connected = true;
         self.will = arrival.connect.will.take().map(Box::new);
-        self.reached_at = Some(arrival.reached.latest());
+        self.reached_at = Some(arrival.reached);
         self.route = Some(arrival.route);
         let may_be_given_up = arrival.may_be_given_up(context.now);
         self.connection = Some(Box::new(Connection::new(context.now, arrival, self.origin, connack, config)));

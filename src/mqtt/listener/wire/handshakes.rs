@@ -22,7 +22,7 @@ use super::writer::turn_away;
 use crate::codec::cursor::{DisconnectReason, ProtocolVersion, code};
 use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
 use crate::listener::context::{ListenerContext, quoted_excerpt};
-use crate::listener::io::{ClientRoute, FirstContactTime, SocketCommand};
+use crate::listener::io::{ClientRoute, SocketCommand};
 use crate::listener::records::will::DeviceKey;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(crate) struct PendingConnects(BTreeMap<ConnectionNumber, ConnectStage>);
 enum ConnectStage {
     Incomplete {
         peer: SocketAddr,
-        reached: FirstContactTime,
+        reached: Instant,
         route: ClientRoute,
         is_encrypted: bool,
         foreign_origin: Option<String>,
@@ -51,7 +51,7 @@ enum ConnectStage {
 pub(crate) struct CompletedConnect {
     pub(crate) connection: ConnectionNumber,
     pub(crate) peer: SocketAddr,
-    pub(crate) reached: FirstContactTime,
+    pub(crate) reached: Instant,
     pub(crate) route: ClientRoute,
     pub(crate) connect: Connect,
     /// The bytes that the client has sent after its CONNECT.
@@ -71,7 +71,7 @@ impl CompletedConnect {
     /// Whether the client may have abandoned this connection: it is closed, or has waited a second for its
     /// CONNACK.
     pub(crate) fn may_be_given_up(&self, now: Instant) -> bool {
-        self.is_ended || now >= self.reached.latest() + STALL_MIN
+        self.is_ended || now >= self.reached + STALL_MIN
     }
 }
 
@@ -91,7 +91,7 @@ impl PendingConnects {
         now: Instant,
         connection: ConnectionNumber,
         peer: SocketAddr,
-        reached: FirstContactTime,
+        reached: Instant,
         route: ClientRoute,
     ) {
         let stage = ConnectStage::Incomplete {

@@ -12,8 +12,8 @@
 //! with QoS 1 and 2, since they were never acknowledged. Those with QoS 0 are sent only once, so the listener
 //! still publishes them.
 //!
-//! The arrival times cannot always show which connection is newer: a standby of an older version reports
-//! none, and the kernel measures coarsely. A connection then counts as outdated if its client has closed it.
+//! The arrival times cannot always show which connection is newer, because the kernel measures coarsely. A
+//! connection then counts as outdated if its client has closed it.
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::handshakes::CompletedConnect;
 use crate::codec::cursor::FixedHeader;
 use crate::codec::fields::kind;
-use crate::listener::io::FirstContactTime;
 
 /// Whether a connection is newer or older than the last one with the same client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,14 +36,11 @@ pub(crate) enum ConnectionRecency {
 impl ConnectionRecency {
     /// Compares a connection's arrival time with `last`, that of the last connection with the same client id.
     /// `last` is `None` for a session that an older version has stored.
-    pub(crate) fn new(reached: FirstContactTime, last: Option<Instant>, now: Instant) -> Self {
-        let time = reached.latest();
-        let has_waited = now > time + ERROR_MAX;
-        if last.is_some_and(|last| last > time + ERROR_MAX) {
+    pub(crate) fn new(reached: Instant, last: Option<Instant>, now: Instant) -> Self {
+        let has_waited = now > reached + ERROR_MAX;
+        if last.is_some_and(|last| last > reached + ERROR_MAX) {
             Self::Older
-        } else if matches!(reached, FirstContactTime::Before(_))
-            || has_waited && last.is_none_or(|last| time < last + ERROR_MAX)
-        {
+        } else if has_waited && last.is_none_or(|last| reached < last + ERROR_MAX) {
             Self::Unknown
         } else {
             Self::Newer

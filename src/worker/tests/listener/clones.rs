@@ -238,7 +238,7 @@ fn a_refused_board_that_gets_the_session_later_is_known_by_its_address() {
         let second = rig.sockets.len();
         rig.sockets.push(Socket::default());
         let connection = ConnectionNumber(second as u64);
-        let reached = FirstContactTime::At(rig.bench.now);
+        let reached = rig.bench.now;
         rig.input(ListenerInput::Opened {
             connection,
             peer: ([10, 0, 1, 1], 1_000).into(),

@@ -223,12 +223,7 @@ fn packets_behind_connect_count_even_if_the_client_is_gone() {
     let peer = ([10, 0, 0, 1], 1).into();
     let bytes = [clean("").encode(), publish(0, 0, "in/a", "bye"), DISCONNECT.to_vec()].concat().into();
     let inputs = vec![
-        ListenerInput::Opened {
-            connection,
-            peer,
-            reached: FirstContactTime::At(rig.bench.now),
-            route: ClientRoute::Direct,
-        },
+        ListenerInput::Opened { connection, peer, reached: rig.bench.now, route: ClientRoute::Direct },
         ListenerInput::Received { connection, bytes },
         ListenerInput::Closed { connection },
     ];

@@ -16,7 +16,7 @@ fn before(rig: &mut Rig, ms: u64) -> Instant {
 }
 
 /// Passes a connection on that is still open.
-fn arrives(rig: &mut Rig, reached: FirstContactTime, hello: Hello<'_>, packets: &[u8]) -> usize {
+fn arrives(rig: &mut Rig, reached: Instant, hello: Hello<'_>, packets: &[u8]) -> usize {
     let client = rig.open_since(reached);
     rig.send(client, [&hello.encode()[..], packets].concat());
     client
@@ -39,7 +39,7 @@ fn an_outdated_connection_counts_nothing_twice_and_leaves_no_will() {
     for hello in [meter(), Hello { is_clean: true, ..meter() }] {
         let mut rig = Rig::new();
         let watcher = rig.subscriber(clean("watcher"), "will", 0);
-        let reached = FirstContactTime::At(before(&mut rig, 1_000));
+        let reached = before(&mut rig, 1_000);
         let living = rig.connect(hello);
         publishes_once(&mut rig, living);
         let outdated = arrives(&mut rig, reached, hello, &publish(QOS_2, 1, "in/a", "once"));
@@ -54,7 +54,7 @@ fn an_outdated_connection_counts_nothing_twice_and_leaves_no_will() {
 #[test]
 fn an_outdated_clean_start_leaves_the_queue_alone_even_after_a_takeover() {
     let mut rig = Rig::new();
-    let reached = FirstContactTime::At(before(&mut rig, 1_000));
+    let reached = before(&mut rig, 1_000);
     rig.subscriber(persistent("s"), "t", 1);
     rig.publish("t", "queued", 0);
     rig.crash();
@@ -70,7 +70,7 @@ fn a_connection_is_outdated_even_if_the_later_session_has_ended() {
     let mut rig = Rig::new();
     let watcher = rig.subscriber(clean("watcher"), "will", 0);
     let hello = Hello { is_clean: true, ..meter() };
-    let reached = FirstContactTime::At(before(&mut rig, 1_000));
+    let reached = before(&mut rig, 1_000);
     let living = rig.connect(hello);
     publishes_once(&mut rig, living);
     rig.send(living, DISCONNECT);
@@ -84,7 +84,7 @@ fn a_connection_is_outdated_even_if_the_later_session_has_ended() {
 #[test]
 fn records_with_qos_0_of_an_outdated_connection_are_heard_but_not_retained() {
     let mut rig = Rig::new();
-    let reached = FirstContactTime::At(before(&mut rig, 1_000));
+    let reached = before(&mut rig, 1_000);
     let living = rig.connect(meter());
     rig.send(living, publish(RETAIN, 0, "in/a", "new"));
     rig.live();
@@ -99,35 +99,29 @@ fn records_with_qos_0_of_an_outdated_connection_are_heard_but_not_retained() {
 
 #[test]
 fn if_the_times_do_not_decide_a_closed_connection_is_outdated_and_an_open_one_takes_over() {
-    for is_standby_older in [true, false] {
-        let mut rig = Rig::new();
-        let just_before = before(&mut rig, 5);
-        let living = rig.connect(meter());
-        publishes_once(&mut rig, living);
-        rig.wait(1_000);
-        let reached = if is_standby_older {
-            FirstContactTime::Before(rig.bench.now)
-        } else {
-            FirstContactTime::At(just_before)
-        };
-        let packets = [publish(QOS_2, 1, "in/a", "once"), publish(0, 0, "in/a", "heard")].concat();
-        let closed = arrives(&mut rig, reached, meter(), &packets);
-        rig.wait(100);
-        rig.hang_up(closed);
-        rig.wait(1_000);
-        assert_eq!(rig.ear.take(), ["a once", "a heard"]);
-        assert_eq!(rig.heard(living), NOTHING);
-        let open = arrives(&mut rig, reached, meter(), &[]);
-        rig.wait(1_000);
-        assert_eq!([rig.heard(living), rig.heard(open)], [["closed"], ["CONNACK present"]]);
-    }
+    let mut rig = Rig::new();
+    let reached = before(&mut rig, 5);
+    let living = rig.connect(meter());
+    publishes_once(&mut rig, living);
+    rig.wait(1_000);
+    let packets = [publish(QOS_2, 1, "in/a", "once"), publish(0, 0, "in/a", "heard")].concat();
+    let closed = arrives(&mut rig, reached, meter(), &packets);
+    rig.wait(100);
+    rig.hang_up(closed);
+    rig.wait(1_000);
+    assert_eq!(rig.ear.take(), ["a once", "a heard"]);
+    assert_eq!(rig.heard(living), NOTHING);
+    let open = arrives(&mut rig, reached, meter(), &[]);
+    rig.wait(1_000);
+    assert_eq!([rig.heard(living), rig.heard(open)], [["closed"], ["CONNACK present"]]);
 }
 
 #[test]
 fn a_connection_that_is_overtaken_while_it_is_held_is_outdated() {
     let mut rig = Rig::new();
+    let reached = before(&mut rig, 5);
     rig.connect(meter());
-    let reached = FirstContactTime::Before(before(&mut rig, 100));
+    rig.wait(100);
     let held = arrives(&mut rig, reached, meter(), &[]);
     let living = rig.connect(meter());
     rig.wait(1_000);
@@ -139,7 +133,7 @@ fn connections_that_waited_together_count_once_and_leave_no_will_in_either_order
     for is_living_first in [true, false] {
         let mut rig = Rig::new();
         let watcher = rig.subscriber(clean("watcher"), "will", 0);
-        let times = [before(&mut rig, 2_000), before(&mut rig, 2_000)].map(FirstContactTime::At);
+        let times = [before(&mut rig, 2_000), before(&mut rig, 2_000)];
         let record = publish(QOS_2, 1, "in/a", "once");
         let first = is_living_first.then(|| arrives(&mut rig, times[1], meter(), &record));
         let given_up = arrives(&mut rig, times[0], meter(), &record);

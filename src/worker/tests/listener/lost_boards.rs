@@ -35,11 +35,9 @@ enum Fate {
 const ATTIC: ClientRoute = ClientRoute::Standby(1);
 const ATTIC_AGAIN: ClientRoute = ClientRoute::Standby(2);
 const CELLAR: ClientRoute = ClientRoute::Standby(3);
-const OLDER_ATTIC: ClientRoute = ClientRoute::OlderStandby(IpAddr::V4(Ipv4Addr::new(10, 1, 0, 1)));
-const OLDER_CELLAR: ClientRoute = ClientRoute::OlderStandby(IpAddr::V4(Ipv4Addr::new(10, 1, 0, 2)));
 
 #[rustfmt::skip]
-const LOSSES: [Loss; 18] = {
+const LOSSES: [Loss; 14] = {
     use Fate::*;
     [
         loss("a standby loses its power", ATTIC, Silent, CELLAR, Silent),
@@ -51,10 +49,6 @@ const LOSSES: [Loss; 18] = {
         loss("a standby freezes, and the device gives it up", ATTIC, Silent, CELLAR, ThawedAndClosed),
         loss("a standby stops", ATTIC, Interrupted, CELLAR, Silent),
         loss("a standby is updated", ATTIC, Interrupted, ATTIC_AGAIN, Silent),
-        loss("a standby is updated from 0.1.4", OLDER_ATTIC, Interrupted, ATTIC, Silent),
-        loss("a standby of 0.1.4 restarts", OLDER_ATTIC, Interrupted, OLDER_ATTIC, Silent),
-        loss("a standby of 0.1.4 loses its power", OLDER_ATTIC, Silent, OLDER_CELLAR, Silent),
-        loss("a standby gives the address to one of 0.1.4", ATTIC, Silent, OLDER_CELLAR, Silent),
         loss("the active board gives up the address", Direct, Silent, ATTIC, Silent),
         loss("the active board loses its power", Direct, LeaderCrashes, Direct, Silent),
         loss("the active board is lost behind a standby", ATTIC, LeaderCrashes, ATTIC_AGAIN, Silent),
@@ -94,7 +88,7 @@ impl Home {
     }
 
     fn connect(&mut self, address: IpAddr, route: ClientRoute, hello: Hello<'_>) -> usize {
-        let client = self.rig.open_from(address, FirstContactTime::At(self.rig.bench.now), route);
+        let client = self.rig.open_from(address, self.rig.bench.now, route);
         self.rig.send(client, hello.encode());
         self.rig.wait(100);
         self.living.push(client);
@@ -220,7 +214,7 @@ fn a_device_that_does_not_return_leaves_its_will_when_it_is_due() {
 
 #[test]
 fn a_device_that_returns_through_the_same_healthy_board_leaves_its_will() {
-    for route in [Direct, ATTIC, OLDER_ATTIC] {
+    for route in [Direct, ATTIC] {
         let reboot = loss("the device reboots", route, Fate::Silent, route, Fate::Silent);
         for (id, seen) in [("pump", ["gone", "online"]), ("", ["online", "gone"])] {
             let mut home = Home::new();
@@ -246,7 +240,7 @@ fn a_device_that_has_returned_leaves_one_will_when_it_dies() {
 fn a_connection_that_waited_at_a_frozen_standby_leaves_no_will_in_either_order() {
     for is_living_first in [true, false] {
         let mut home = Home::new();
-        let reached = FirstContactTime::At(home.rig.bench.now);
+        let reached = home.rig.bench.now;
         home.rig.wait(5_000);
         let first = is_living_first.then(|| home.announce(PUMP, CELLAR, device(clean(""))));
         let given_up = home.rig.open_from(PUMP, reached, ATTIC);

@@ -8,14 +8,15 @@ use fogfun_mqtt::listener::AccessList;
 
 use super::*;
 
-const PATTERN: &str = "sites: {except: office, sessions: [{clientId: '%u-hub', topics: ['to/%u/#']}]}";
+pub(super) const PATTERN: &str =
+    "sites: {except: office, sessions: [{clientId: '%u-hub', topics: ['to/%u/#']}]}";
 pub(super) const NORTH: Hello<'static> = site("north-hub", "north");
 
 const fn site<'a>(id: &'a str, user: &'a str) -> Hello<'a> {
     Hello { login: Some((user, "right")), ..persistent(id) }
 }
 
-fn hub_module(keys: &str) -> String {
+pub(super) fn hub_module(keys: &str) -> String {
     let access = if keys.contains("sites:") { "accessFile: access," } else { "" };
     let keys = format!("usersFile: users, {access} anonymous: true, sessionExpiry: 100 s, {keys}");
     format!("{MODULE}---\nkind: fogfun.mqtt.v1/listener\nspec: {{{keys}}}")

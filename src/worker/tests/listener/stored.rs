@@ -267,20 +267,19 @@ fn later_results_without_a_subscriber_are_counted_for_five_minutes_after_a_move(
 #[test]
 fn a_move_leaves_the_broker_only_when_the_listener_serves() {
     for workers in [1, 3] {
-        let mut rig = Rig::unstarted(workers, limits(), MODULE, |_| ());
+        // A hub's listener does not serve before it knows its users.
+        let mut rig = Rig::unstarted(workers, limits(), &sites::hub_module(sites::PATTERN), |_| ());
         // The ingress has had a session at a broker, in its first incarnation and without subscriptions.
         let key = Key::Session { id: "test/in" }.to_vec();
         let connector = [0xA2, 0, 1, 1, 0x80];
         rig.bench.base.apply(&mut std::iter::once((&key[..], Some(&connector[..]))), None).unwrap();
         rig.bench.restart(workers);
-        rig.input(ListenerInput::OlderBoards(vec!["attic".to_owned()]));
+        rig.open_listener();
         rig.wait(600_000);
         assert_eq!(rig.bench.session_entries, 0, "the session is not marked as left");
-        rig.input(ListenerInput::OlderBoards(Vec::new()));
+        rig.input(ListenerInput::Users(Arc::default()));
         rig.wait(10);
-        assert_eq!(rig.bench.session_entries, 1);
-        rig.publish("in/a", "x", 0);
-        assert_eq!(rig.ear.take(), ["a x"]);
+        assert_eq!((rig.bench.session_entries, rig.is_ready), (1, true));
     }
 }
 
@@ -330,25 +329,6 @@ fn an_unread_users_file_is_in_the_status() {
     assert_eq!(rig.trouble("users-unread"), "users: line 1");
     rig.input(ListenerInput::TroubleEnded { kind: AlarmKind::UsersUnread });
     assert_eq!(rig.status().troubles, []);
-}
-
-#[test]
-fn nothing_is_stored_while_a_board_is_too_old() {
-    let mut rig = Rig::unstarted(1, limits(), MODULE, |_| ());
-    rig.input(ListenerInput::OlderBoards(vec!["attic".to_owned()]));
-    rig.bench.send(&super::super::bench::address("test/a", "a"), "x");
-    rig.wait(60_000);
-    rig.bench.fold();
-    assert_eq!((rig.is_ready, rig.status().older_boards), (false, vec!["attic".to_owned()]));
-    assert_eq!(rig.bench.stored(|key| matches!(key, Key::Listener { .. })), 0);
-    rig.input(ListenerInput::OlderBoards(Vec::new()));
-    rig.live();
-    assert!(rig.is_ready && rig.bench.workers[0].backlog_bytes() == 0);
-    // Once the log has such keys, a board that is away must not keep the listener from serving.
-    rig.is_ready = false;
-    rig.bench.restart(1);
-    rig.route();
-    assert!(rig.is_ready);
 }
 
 #[test]

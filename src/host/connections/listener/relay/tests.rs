@@ -177,19 +177,11 @@ fn the_number_of_a_run_is_new_for_each_follower_and_after_it_has_dropped_its_cli
 }
 
 #[test]
-fn the_proxy_line_begins_as_that_of_0_1_4_and_a_follower_of_that_version_is_known_by_its_address() {
-    let relay = RelayState::new(Arc::default());
-    relay.set_routes(ListenerRoutes { linked: vec![HERE], ..ListenerRoutes::default() });
+fn the_proxy_line_has_this_text() {
     let [client, own] = ["192.0.2.7:50000", "192.0.2.1:1883"].map(|address| address.parse().unwrap());
-    for (older, transport) in [
-        ("PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7", Transport::Plain),
-        ("PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7 tls", Transport::Tls),
-    ] {
-        let line = proxy_line(client, own, embassy_time::Duration::from_millis(7), transport, 9);
-        assert_eq!(line, format!("{older} run=9\r\n"));
-        let read = relay.client_of(HERE, format!("{older}\r\n").as_bytes()).unwrap();
-        assert_eq!((read.route, read.transport), (ClientRoute::OlderStandby(HERE), transport));
-    }
+    let line = |transport| proxy_line(client, own, embassy_time::Duration::from_millis(7), transport, 9);
+    assert_eq!(line(Transport::Plain), "PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7 run=9\r\n");
+    assert_eq!(line(Transport::Tls), "PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883 7 tls run=9\r\n");
 }
 
 #[test]
@@ -226,12 +218,11 @@ fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
         let line = proxy_line(client, own.parse().unwrap(), waited, transport, u64::MAX);
         let route = ClientRoute::Standby(u64::MAX);
         let bytes = format!("{line}\x10\n").into_bytes();
-        let expected = ProxyLine { peer: client, waited: Some(waited), transport, route, length: line.len() };
+        let expected = ProxyLine { peer: client, waited, transport, route, length: line.len() };
         assert_eq!(relay.client_of(HERE, &bytes), Some(expected));
         assert_eq!(relay.client_of(client.ip(), &bytes), None);
         assert!((0..line.len()).all(|length| relay.client_of(HERE, &bytes[..length]).is_none()));
     }
-    let of_older = relay.client_of(HERE, b"PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883\r\n").unwrap();
-    assert_eq!((of_older.peer.port(), of_older.waited), (50_000, None));
+    assert_eq!(relay.client_of(HERE, b"PROXY TCP4 192.0.2.7 192.0.2.1 50000 1883\r\n"), None);
     assert_eq!(relay.client_of(HERE, b"PROXY UNKNOWN\r\n"), None);
 }
