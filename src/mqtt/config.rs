@@ -5,7 +5,6 @@ use std::time::Duration;
 pub use fogfun_core::connector::format::PayloadFormat;
 pub use fogfun_core::connector::id::{IdPart, IdScope, IdSource, MessageIdSource};
 use fogfun_core::connector::shared_session::EgressSourceKind;
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
 use serde_json::{Map, Value};
@@ -51,8 +50,6 @@ pub struct SharedSessionMembership {
     /// Whether any egress of the session publishes with QoS 2. The broker then remembers unfinished packet
     /// ids.
     pub has_qos_2: bool,
-    /// The egress keeps a session of its own until all boards of the cluster support this feature.
-    pub separate_until: Option<DataFeature>,
 }
 
 /// Which connectors share a session.
@@ -103,12 +100,6 @@ impl SessionConfig {
     /// The connector whose session this one uses. `None` if it has a session of its own.
     pub fn owner(&self) -> Option<&TypeName> {
         self.shared.as_ref().map(|shared| &shared.owner).filter(|owner| **owner != self.name)
-    }
-
-    /// Whether this egress cannot use its shared outbox yet, because the cluster has only these features.
-    pub(crate) fn stays_separate(&self, features: DataFeatures) -> bool {
-        let needed = self.shared.as_ref().and_then(|shared| shared.separate_until);
-        needed.is_some_and(|feature| !features.has(feature))
     }
 
     /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.

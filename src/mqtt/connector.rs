@@ -19,7 +19,6 @@ use fogfun_core::connector::{
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeatures;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
 use smol_str::SmolStr;
@@ -120,8 +119,8 @@ impl ConnectorConfig for SessionConfig {
         }
     }
 
-    fn possible_former_members(&self, module: &AllConfigs, features: DataFeatures) -> Vec<ConnectorIndex> {
-        shared_session::possible_former_members(self, module, features)
+    fn possible_former_members(&self, module: &AllConfigs) -> Vec<ConnectorIndex> {
+        shared_session::possible_former_members(self, module)
     }
 
     fn follows_clock(&self) -> bool {

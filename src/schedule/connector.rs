@@ -21,7 +21,6 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, encode};
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::key_group::named;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
@@ -223,9 +222,7 @@ impl ScheduleConnector {
 
         // A tick that can never count as missed goes straight to the mailboxes.
         let is_requested = tick.time_ms != lane.ticks.progress.last_ms;
-        let may_wait = schedule.missed != MissedTickPolicy::All
-            && !page.busy.is_empty()
-            && worker.shared().features().has(DataFeature::WaitingTicks);
+        let may_wait = schedule.missed != MissedTickPolicy::All && !page.busy.is_empty();
         let message = config.message(schedule, tick);
         for address in &page.addresses {
             let id = address.id();

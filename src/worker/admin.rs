@@ -118,9 +118,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             AdminRequest::Objects { function_type, .. } => {
                 Err(TaskError::Refused(format!("`{function_type}` is not a function type")))
             }
-            AdminRequest::EntitySettingsGet => {
-                refresh::read_entity_settings(self.connectors.features(), &self.storage)
-            }
+            AdminRequest::EntitySettingsGet => refresh::read_entity_settings(&self.storage),
             AdminRequest::EntitySettingsSet { json } => {
                 Ok(refresh::write_entity_settings(now, &json, &mut self.storage, &mut self.epochs))
             }

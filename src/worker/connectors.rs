@@ -211,7 +211,7 @@ impl Connectors {
             listings: IdListings::default(),
             moving: MoveState::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
-            features: DataFeatures::NONE,
+            features: DataFeatures::LAST_RELEASE,
             failures: QuestionFailures::default(),
             next_read: None,
         }
@@ -417,12 +417,10 @@ impl Connectors {
         self.awake.slots().iter().map(|&index| &self.slots[index])
     }
 
-    /// The group whose order the results of an egress follow now.
+    /// The group whose order the results of an egress follow.
     #[inline]
     fn order_group(&self, index: ConnectorIndex) -> Option<&OrderGroup> {
-        let slot = &self.slots[index];
-        let group = &self.order_groups[slot.order_group?];
-        (!slot.is_separate()).then_some(group)
+        Some(&self.order_groups[self.slots[index].order_group?])
     }
 
     fn on_backlog_grown(&mut self, index: ConnectorIndex) {
@@ -638,10 +636,6 @@ impl ConnectorSlot {
     #[inline]
     fn shares_outbox(&self) -> bool {
         self.outbox_owner.is_some()
-    }
-
-    fn is_separate(&self) -> bool {
-        self.connector.as_ref().is_some_and(|connector| connector.is_separate())
     }
 
     fn is_idle(&self) -> bool {

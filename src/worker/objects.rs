@@ -16,7 +16,6 @@ use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk, Obje
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
@@ -25,7 +24,7 @@ use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
 use super::outputs::OutputQueue;
 use super::task_error::TaskError;
-use super::{InvocationMonitor, OLDER_BOARD, Worker};
+use super::{InvocationMonitor, Worker};
 
 /// The admin requests that wait for objects. The admin socket and the live web page limit their number.
 #[derive(Default)]
@@ -116,7 +115,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 continue;
             }
             let id = ask.id.clone();
-            if let Some(why) = self.why_not_asked(function_type, &ask.request) {
+            if let Some(why) = self.why_not_asked(function_type) {
                 let unanswered = Some(why.to_owned());
                 request.answers.push(ObjectAnswer { id, unanswered, ..ObjectAnswer::default() });
                 continue;
@@ -141,19 +140,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
     }
 
-    fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
-        let needed = match request {
-            ObjectRequest::Announce { .. } => DataFeature::Announcements,
-            ObjectRequest::Call(_) => DataFeature::Calls,
-            _ => DataFeature::Objects,
-        };
+    fn why_not_asked(&self, function_type: &TypeName) -> Option<&'static str> {
         let application = &self.config.application;
         if self.lifecycle.is_offline() {
             Some("the node is stopped")
         } else if !application.is_class(function_type) {
             Some("no class serves this function type")
-        } else if !self.connectors.features().has(needed) {
-            Some(OLDER_BOARD)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
             Some("the node is not accepting messages right now")
         } else if self.instances.migrates_or_redirects()

@@ -12,20 +12,12 @@ use fogfun_core::limits::Limit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, KeyKind, listener_key};
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
-use fogfun_core::support::{DataFeature, DataFeatures};
 
-use super::OLDER_BOARD;
 use super::epochs::EpochTracker;
 use super::storage::Storage;
 use super::task_error::TaskError;
 
-pub(super) fn read_entity_settings(
-    features: DataFeatures,
-    storage: &Storage<impl BaseRead>,
-) -> Result<AdminReply, TaskError> {
-    if !features.has(DataFeature::Announcements) {
-        return Err(TaskError::refused(OLDER_BOARD));
-    }
+pub(super) fn read_entity_settings(storage: &Storage<impl BaseRead>) -> Result<AdminReply, TaskError> {
     let stored = storage.read(&SETTINGS_KEY.to_vec())?;
     let (_, json) = decode_remembered(stored.as_deref().unwrap_or_default());
     Ok(AdminReply::EntitySettings { json: String::from_utf8_lossy(json).into_owned() })

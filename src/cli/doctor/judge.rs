@@ -592,7 +592,6 @@ mod tests {
             source: EgressSourceKind::Output,
             spacing: Duration::ZERO,
             has_qos_2: false,
-            separate_until: None,
         };
         let one = SessionConfig { shared: Some(shared), ..session() };
         assert_eq!(session_in_use(&one, &status("connected")).unwrap().severity, Good);

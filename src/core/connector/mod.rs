@@ -57,7 +57,6 @@ use crate::remote::config::ServedTypes;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
-use crate::support::DataFeatures;
 use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
@@ -120,7 +119,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
 
     /// The egresses that do not use this connector's session, but may have shared it before the start. Each
     /// stays closed while [the outbox has its results](Connector::egresses_in_outbox).
-    fn possible_former_members(&self, _module: &AllConfigs, _features: DataFeatures) -> Vec<ConnectorIndex> {
+    fn possible_former_members(&self, _module: &AllConfigs) -> Vec<ConnectorIndex> {
         Vec::new()
     }
 
@@ -268,8 +267,6 @@ pub struct ConnectorStart<'a> {
     /// The oldest value in the connector's backlog.
     pub first_waiting: Option<Envelope>,
     pub start: SessionStart,
-    /// What all members of the cluster support at the start.
-    pub features: DataFeatures,
     /// A number that is unique to the data directory.
     pub identity: u64,
     /// The worker's memory budget, in bytes.
@@ -387,12 +384,6 @@ pub trait Connector {
     /// Whether the changes of a [dirty](ConnectorCondition::is_dirty) connector may wait for a late commit.
     /// The worker itself asks for the commit of each value that is not [a reading](WorkerApi::is_reading).
     fn may_commit_late(&self) -> bool {
-        false
-    }
-
-    /// Whether an egress that is configured to [share an outbox](OutboxPolicy::outbox_owner) still uses
-    /// its own, because an older board of the cluster would do so too.
-    fn is_separate(&self) -> bool {
         false
     }
 

@@ -211,7 +211,7 @@ impl Specification {
 
     fn brokered(&self) -> impl Iterator<Item = usize> {
         let all = self.connectors().into_iter().enumerate();
-        // An older board has no shared outboxes, and must arrive at the same number.
+        // The last release leaves out the shared outboxes, and all boards must arrive at the same number.
         let all = all.filter(|(_, config)| config.role() != ConnectorRole::SharedOutbox);
         all.filter(|(_, config)| config.has_session() || config.login().is_some()).map(|(index, _)| index)
     }

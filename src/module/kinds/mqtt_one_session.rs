@@ -82,7 +82,6 @@ impl Specification {
                 source: EgressSourceKind::Output,
                 spacing: party.iter().map(|session| session.spacing()).max().unwrap_or_default(),
                 has_qos_2: party.iter().any(|session| has_qos_2(session)),
-                separate_until: None,
             };
             for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
                 Arc::make_mut(&mut session.config).shared = Some(shared.clone());

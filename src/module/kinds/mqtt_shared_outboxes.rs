@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use fogfun_core::admin::{FIELDS_OUTBOX, OUTPUTS_OUTBOX};
 use fogfun_core::connector::shared_session::EgressSourceKind;
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SessionSharingMode, SharedSessionMembership};
 
@@ -55,17 +54,9 @@ impl Specification {
                 source,
                 spacing: Duration::ZERO,
                 has_qos_2: members.iter().any(|member| has_qos_2(&self.at_brokers[member.index])),
-                separate_until: None,
             };
             for member in members {
-                let feature = if member.crosses_output {
-                    DataFeature::CrossingFields
-                } else {
-                    DataFeature::SharedOutboxes
-                };
-                let config = Arc::make_mut(&mut self.at_brokers[member.index].config);
-                config.shared =
-                    Some(SharedSessionMembership { separate_until: Some(feature), ..shared.clone() });
+                Arc::make_mut(&mut self.at_brokers[member.index].config).shared = Some(shared.clone());
             }
 
             let config = Arc::make_mut(&mut owner.config);

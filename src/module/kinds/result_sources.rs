@@ -13,8 +13,8 @@ pub(super) fn read(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) 
     fields::text(fields.optional(SOURCE_TOPIC)?, errors).map(str::to_owned)
 }
 
-/// Returns a module's text as an older version has it, whose wiring lacks the two keys. The boards of a
-/// cluster compare this text.
+/// Returns a module's text without the two keys. The boards of a cluster compare this text, so it must be the
+/// same as in the last release.
 pub fn without_sources(text: &str) -> String {
     let key_of = |line| Some(str::strip_prefix(line, "  ")?.split_once(':')?.0);
     text.split_inclusive('\n').filter(|line| !matches!(key_of(*line), Some(SOURCE | SOURCE_TOPIC))).collect()
@@ -24,9 +24,6 @@ pub fn without_sources(text: &str) -> String {
 pub(super) struct EgressQueueAssignment {
     pub(super) index: usize,
     pub(super) source: EgressSourceKind,
-    /// Whether this is a field whose topic equals an output's only for particular ids, as `home/{id}/power`
-    /// can equal `home/alarm/{id}`.
-    pub(super) crosses_output: bool,
 }
 
 /// Returns the egresses that have a source, among the sessions that `is_wanted` accepts. A field counts as an
@@ -39,7 +36,7 @@ pub(super) fn sources_of(
     let mut output_topics = Vec::new();
     for (index, session) in sessions.iter().enumerate().filter(|(_, session)| is_wanted(session)) {
         let Some(source) = source_of(session) else { continue };
-        egresses.push(EgressQueueAssignment { index, source, crosses_output: false });
+        egresses.push(EgressQueueAssignment { index, source });
         if source == EgressSourceKind::Output {
             output_topics.extend(levels_of(session));
         }
@@ -49,8 +46,6 @@ pub(super) fn sources_of(
         let Some(topic) = levels_of(&sessions[field.index]) else { continue };
         if output_topics.iter().any(|other| covers(&topic, other) || covers(other, &topic)) {
             field.source = EgressSourceKind::Output;
-        } else {
-            field.crosses_output = output_topics.iter().any(|other| may_be_equal(&topic, other));
         }
     }
     egresses
@@ -90,21 +85,6 @@ fn covers(wide: &[TopicLevel<'_>], narrow: &[TopicLevel<'_>]) -> bool {
         }
     };
     wide.len() == narrow.len() && wide.iter().zip(narrow).all(covers_level)
-}
-
-fn may_be_equal(one: &[TopicLevel<'_>], other: &[TopicLevel<'_>]) -> bool {
-    let overlap = |levels: (&TopicLevel<'_>, &TopicLevel<'_>)| match levels {
-        (TopicLevel::Literal(one), TopicLevel::Literal(other)) => one == other,
-        (TopicLevel::Literal(text), TopicLevel::Between(prefix, suffix))
-        | (TopicLevel::Between(prefix, suffix), TopicLevel::Literal(text)) => {
-            text.starts_with(prefix) && text.ends_with(suffix)
-        }
-        (TopicLevel::Between(prefix, suffix), TopicLevel::Between(other_prefix, other_suffix)) => {
-            (prefix.starts_with(other_prefix) || other_prefix.starts_with(prefix))
-                && (suffix.ends_with(other_suffix) || other_suffix.ends_with(suffix))
-        }
-    };
-    one.len() == other.len() && one.iter().zip(other).all(overlap)
 }
 
 const SOURCE: &str = "source";

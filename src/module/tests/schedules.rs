@@ -16,7 +16,6 @@ use fogfun_core::connector::{
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeatures;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::zone::Zone;
@@ -151,7 +150,6 @@ fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> B
         stored,
         first_waiting: None,
         start: SessionStart::Resume,
-        features: DataFeatures::ALL,
         identity: 1,
         memory_bytes: 1 << 20,
         late: embassy_time::Duration::MIN,

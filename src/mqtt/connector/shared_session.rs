@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::{ConnectorConfig, ConnectorRole};
-use fogfun_core::support::DataFeatures;
 
 use crate::config::SessionConfig;
 
@@ -22,7 +21,6 @@ pub(super) mod owner;
 pub(super) fn possible_former_members(
     owner: &SessionConfig,
     module: &[Arc<dyn ConnectorConfig>],
-    features: DataFeatures,
 ) -> Vec<ConnectorIndex> {
     if owner.role() == ConnectorRole::Egress || owner.owner().is_some() || owner.broker.is_listener() {
         return Vec::new();
@@ -31,7 +29,7 @@ pub(super) fn possible_former_members(
     let place = owner.broker.place();
     let mut egresses = Vec::new();
     for (index, other) in sessions_of(module) {
-        let is_member = other.owner() == Some(&owner.name) && !other.stays_separate(features);
+        let is_member = other.owner() == Some(&owner.name);
         if other.role() == ConnectorRole::Egress && !is_member && other.broker.place() == place {
             egresses.push(index);
         }

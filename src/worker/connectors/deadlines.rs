@@ -45,10 +45,7 @@ impl Connectors {
     }
 
     pub(super) fn outbox_load(&self, egress: &ConnectorSlot) -> Option<OutboxLoad> {
-        let owner = match egress.outbox_owner {
-            Some(owner) if !egress.is_separate() => &self.slots[owner],
-            _ => egress,
-        };
+        let owner = egress.outbox_owner.map_or(egress, |owner| &self.slots[owner]);
         owner.connector.as_ref().map_or(owner.reported_load, |connector| connector.outbox_load())
     }
 

@@ -68,7 +68,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 stored,
                 first_waiting,
                 start,
-                features: node.features,
                 identity: node.identity,
                 memory_bytes,
                 late: node.late,

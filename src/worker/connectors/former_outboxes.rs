@@ -34,7 +34,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// At a start, closes the egresses whose earlier results may be in the outbox of another session.
     pub(super) fn await_former_outboxes(&mut self, now: Instant, module: &AllConfigs) {
         for (owner, config) in self.connectors.slots.indices().zip(module.iter()) {
-            let waiting = config.possible_former_members(module, self.connectors.features);
+            let waiting = config.possible_former_members(module);
             for &egress in &waiting {
                 self.connectors.close_egress(egress, owner);
             }

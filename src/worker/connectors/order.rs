@@ -100,10 +100,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return;
         }
 
-        let merged = self
-            .connectors
-            .main_queues_of(order_index, &self.storage)
-            .filter(|&index| !self.connectors.slots[index].is_separate());
+        let merged = self.connectors.main_queues_of(order_index, &self.storage);
         let mut heads: BinaryHeap<_> = merged.map(|index| self.connectors.head_of(index)).collect();
 
         let mut room = self.account.page_bytes();

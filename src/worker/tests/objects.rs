@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall};
+use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
-use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::bench::*;
 
@@ -181,28 +180,4 @@ fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
     bench.live();
     assert!(bench.calls.is_empty());
     assert_eq!(bench.workers[0].instances.held().envelopes, 0);
-}
-
-#[test]
-fn no_message_is_stored_while_a_board_may_not_know_it() {
-    let mut bench = bench(&Ear::default());
-    bench.tell_features(0, DataFeatures::NONE);
-    let reply = bench.ask_all(removal());
-    assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
-    assert_eq!(bench.workers[0].instances.held().envelopes, 0);
-}
-
-#[test]
-fn no_call_is_stored_while_a_board_knows_only_corrections() {
-    let mut bench = bench(&Ear::default());
-    bench.tell_features(0, DataFeatures::before(DataFeature::Calls));
-    let call = OperatorCall { name: "reset".to_owned(), arguments: [].into(), may_create: true };
-    let asks = vec![ObjectAsk { id: "x".to_owned(), request: ObjectRequest::Call(call) }];
-    let reply = bench.ask_all(AdminRequest::Objects { function_type: "program/a".to_owned(), asks });
-    assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
-    assert_eq!(bench.workers[0].instances.held().envelopes, 0);
-
-    assert_eq!(bench.ask("x", removal()), None);
-    bench.live();
-    assert_eq!(bench.calls.len(), 1);
 }

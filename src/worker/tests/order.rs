@@ -8,7 +8,6 @@ use std::time::Duration;
 use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, SessionStart, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::TypeName;
 use fogfun_module::Application;
 use fogfun_mqtt::fake_broker::BrokerSettings;
@@ -30,7 +29,6 @@ const SEPARATE: &str = ", oneSession: false";
 const OUTPUTS: [&str; 4] = ["valve", "pump", "heater", "lamp"];
 /// About as many results as a shared outbox of `start` holds, and a page of its backlogs.
 const PAGE_RESULTS: usize = 30;
-const OLDER: DataFeatures = DataFeatures::before(DataFeature::SharedOutboxes);
 
 fn yaml(of_broker: &str) -> String {
     let head = format!(
@@ -372,32 +370,6 @@ fn o8_a_shared_outbox_without_egresses_sends_its_last_results_and_then_stays_awa
         assert_eq!(status(&mut plant).connectors().count(), 6);
         assert_eq!(problems(&mut plant), [""; 0]);
     }
-}
-
-#[test]
-fn o9_sharing_begins_when_the_last_older_board_is_upgraded() {
-    let mut plant = start(&yaml(SEPARATE));
-    plant.bench.features = OLDER;
-    plant.bench.sessions = SessionStart::TakeOver;
-    // An older leader behaves as with separate sessions.
-    for (round, of_broker) in [DEFAULT, SEPARATE, DEFAULT].into_iter().enumerate() {
-        change(&mut plant, &yaml(of_broker));
-        plant.reconnect();
-        assert_eq!(problems(&mut plant), [""; 0]);
-        call(&mut plant, round * 30..(round + 1) * 30);
-        plant.step();
-    }
-    assert!(plant.client_ids.iter().all(|id| !id.contains("-mqtt-")), "{:?}", plant.client_ids);
-    plant.bench.features = DataFeatures::ALL;
-    plant.bench.tell_features(0, DataFeatures::ALL);
-    call(&mut plant, 90..120);
-    plant.live();
-    assert_eq!(plant.connections(), 3);
-    plant.restart(1);
-    call(&mut plant, 120..150);
-    plant.reconnect();
-    assert_each_output_is_exact(&plant, 0..150);
-    assert!(heard(&plant).into_iter().filter(|number| *number >= 90).is_sorted());
 }
 
 #[test]

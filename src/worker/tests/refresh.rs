@@ -9,7 +9,6 @@ use std::time::Duration;
 use fogfun_advice::table::Cell;
 use fogfun_core::admin::objects::{ObjectAnswer, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest};
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_objects::refresh::{
     RefreshInput, RefreshIoRequest, RefreshIoResponse, RefreshOutput, RetainedValues,
 };
@@ -129,19 +128,6 @@ fn an_announcement_that_an_object_answers_with_an_error_is_asked_for_again() {
     home.restart(Version::UpTo25.app(), 1);
     home.rest();
     assert!(home.retained.contains_key(LIMIT));
-}
-
-#[test]
-fn a_control_waits_until_all_boards_know_announcements() {
-    let mut home = with_reading(Version::Sensors, "");
-    home.linked.bench.features = DataFeatures::before(DataFeature::Announcements);
-    home.restart(Version::UpTo25.app(), 1);
-    home.rest();
-    assert!(!home.retained.contains_key(LIMIT));
-    home.linked.bench.tell_features(0, DataFeatures::ALL);
-    home.wait(40);
-    assert!(home.retained.contains_key(LIMIT));
-    assert_eq!(home.warnings, 0);
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::Application;
@@ -349,23 +348,6 @@ fn home_assistants_birth_makes_an_egress_announce_its_entities_again() {
     site.publish("homeassistant/status", "online".to_owned());
     site.wait(MINUTE);
     assert_eq!((announcements(&site), site.dead_letters().len()), (2, 0));
-}
-
-#[test]
-fn s9_beside_an_older_board_the_session_waits_and_nothing_is_posted() {
-    let mut site = site(apart());
-    site.bench.features = DataFeatures::before(DataFeature::SharedSessions);
-    site.restart(apart());
-    site.client_ids.clear();
-    send(&mut site, "a", 0..5, "");
-    site.wait(MINUTE);
-    assert_eq!((site.client_ids.len(), site.attempts), (0, 0));
-    assert!(problems(&mut site).concat().contains("older FogFun"), "{:?}", problems(&mut site));
-    for worker in 0..apart() {
-        site.bench.tell_features(worker, DataFeatures::ALL);
-    }
-    site.wait(MINUTE);
-    assert_eq!((site.heard_on("out"), problems(&mut site)), (numbers(0..5), vec![]));
 }
 
 #[test]

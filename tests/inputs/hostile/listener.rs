@@ -18,7 +18,6 @@ use fogfun::mqtt::listener::io::{ClientRoute, ListenerInput, SocketCommand};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
-use fogfun_core::support::DataFeatures;
 
 /// The input has parts between `FE FF`. The first byte of each has the client in its two lowest bits, then a
 /// bit to reconnect, a bit to restart the listener, and the seconds to wait. The client sends the rest.
@@ -73,7 +72,6 @@ impl Worker {
             stored,
             first_waiting: None,
             start,
-            features: DataFeatures::ALL,
             identity: 1,
             memory_bytes: 1 << 20,
             late: embassy_time::Duration::MIN,

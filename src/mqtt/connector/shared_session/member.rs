@@ -9,9 +9,6 @@
 //! | results that may have reached the broker | runs that session until they are acknowledged |
 //! | results, and was never connected | posts them to the owner, in the epoch that deletes them |
 //! | subscriptions of an ingress | ends that session, as if the module no longer named it |
-//!
-//! After a takeover, an older board may give an egress its own session or the other shared outbox, and not
-//! wait for the results in this one. So such an egress keeps its own session until all boards are upgraded.
 
 use std::sync::Arc;
 
@@ -27,7 +24,6 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
@@ -64,8 +60,6 @@ pub(in crate::connector) struct Member {
 }
 
 enum SharingPhase {
-    /// The egress works as one with a session of its own, until all boards support the shared outbox.
-    Separate(Box<MqttConnector>),
     /// The egress still sends its last results through the separate session that it had before. With
     /// `oneSession`, the shared session does not connect until that is done.
     Finishing {
@@ -129,17 +123,7 @@ impl Member {
     /// shared session's owner whether it may connect.
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let update = |is_finished| SessionUpdate::FormerSession { of: self.own, is_finished };
-        if self.is_separate()
-            && !self.config.stays_separate(worker.shared().features())
-            && let SharingPhase::Separate(mut former) =
-                std::mem::replace(&mut self.phase, SharingPhase::Joined)
-        {
-            self.results = std::mem::take(&mut former.results);
-            self.phase = SharingPhase::Finishing { former, is_told: false };
-        }
-
         match &mut self.phase {
-            SharingPhase::Separate(own) => own.flush(now, worker),
             SharingPhase::Finishing { former, is_told } => {
                 if !std::mem::replace(is_told, true) {
                     worker.shared().tell(self.owner, update(false));
@@ -153,7 +137,6 @@ impl Member {
                     self.phase = SharingPhase::Joined;
                 }
             }
-            SharingPhase::Joining { .. } if !worker.shared().features().has(DataFeature::SharedSessions) => {}
             SharingPhase::Joining { outbox, stale, retired } => {
                 worker.shared().tell(self.owner, update(true));
                 let outbox = std::mem::take(outbox);
@@ -214,24 +197,16 @@ impl Member {
     /// The egress's own session, as long as it has one.
     fn former(&self) -> Option<&MqttConnector> {
         match &self.phase {
-            SharingPhase::Separate(former) | SharingPhase::Finishing { former, .. } => Some(former),
+            SharingPhase::Finishing { former, .. } => Some(former),
             _ => None,
         }
     }
 
     fn former_mut(&mut self) -> Option<&mut MqttConnector> {
         match &mut self.phase {
-            SharingPhase::Separate(former) | SharingPhase::Finishing { former, .. } => Some(former),
+            SharingPhase::Finishing { former, .. } => Some(former),
             _ => None,
         }
-    }
-
-    fn results(&self) -> &ResultPreparer {
-        if let SharingPhase::Separate(own) = &self.phase { &own.results } else { &self.results }
-    }
-
-    fn results_mut(&mut self) -> &mut ResultPreparer {
-        if let SharingPhase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
     }
 
     fn session_key(&self) -> Vec<u8> {
@@ -246,11 +221,6 @@ impl SharingPhase {
         recovered: RecoveredSession,
         start: &ConnectorStart<'_>,
     ) -> Self {
-        if config.stays_separate(start.features) {
-            let client_id = config.client_id_of(start.identity);
-            let own = SessionConfig { client_id, shared: None, ..config.clone() };
-            return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, start)));
-        }
         let mut retired = SessionCleanupPlan::default();
         if config.is_egress() && recovered.may_have_sent() {
             let client_id = recovered.client_id().unwrap_or(&config.client_id).to_owned();
@@ -271,9 +241,7 @@ impl SharingPhase {
 
 impl Connector for Member {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
-        if let ConnectorInput::Notice(notice) = input
-            && !self.is_separate()
-        {
+        if let ConnectorInput::Notice(notice) = input {
             self.results.on_notice(notice);
         } else if let Some(former) = self.former_mut() {
             former.handle_input(now, input);
@@ -326,15 +294,15 @@ impl Connector for Member {
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
-        self.results().stamp(now, envelope);
+        self.results.stamp(now, envelope);
     }
 
     fn check_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.results_mut().check_expired(now, waiting)
+        self.results.check_expired(now, waiting)
     }
 
     fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
-        self.results().deadline_of(waiting)
+        self.results.deadline_of(waiting)
     }
 
     fn outbox_load(&self) -> Option<OutboxLoad> {
@@ -355,9 +323,6 @@ impl Connector for Member {
         value: OutgoingValue<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        if let SharingPhase::Separate(own) = &mut self.phase {
-            return own.handle_outgoing(now, value, worker);
-        }
         let records = self.results.records_of(now, &self.config, &value, self.view.incarnation, worker)?;
         records.for_each(|record| self.post(record, worker));
         Ok(())
@@ -367,7 +332,7 @@ impl Connector for Member {
         match SessionMessage::from_envelope(posted) {
             Some(SessionMessage::Result(record)) => self.post(record, worker),
             Some(SessionMessage::Received { .. }) if self.config.is_egress() => {
-                self.results_mut().on_birth(now, worker)
+                self.results.on_birth(now, worker)
             }
             post => {
                 if let Some(SessionMessage::Received { publish, .. }) = &post {
@@ -392,9 +357,6 @@ impl Connector for Member {
     }
 
     fn condition(&self) -> ConnectorCondition {
-        if let SharingPhase::Separate(own) = &self.phase {
-            return own.condition();
-        }
         if let Some(former) = self.former() {
             return ConnectorCondition { is_away: true, is_closed: true, ..former.condition() };
         }
@@ -408,10 +370,6 @@ impl Connector for Member {
             is_closed: self.config.is_egress() && !(is_joined && may_post),
             delays_stop: false,
         }
-    }
-
-    fn is_separate(&self) -> bool {
-        matches!(self.phase, SharingPhase::Separate(_))
     }
 
     fn expects_repeats(&self, _: Instant) -> bool {

@@ -11,7 +11,6 @@ use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorIndex, SocketRequest};
 use fogfun_core::connector::shared_session::{SessionUpdate, SessionView};
 use fogfun_core::connector::{ConnectorConfig, WorkerApi};
-use fogfun_core::support::DataFeature;
 use foldhash::fast::FixedState;
 use smol_str::SmolStr;
 
@@ -45,7 +44,7 @@ pub(in crate::connector) struct Members {
     /// The egresses that may still be sending through their former sessions. A broker's only session waits
     /// for them.
     awaited: Vec<ConnectorIndex>,
-    /// Whether the session stays disconnected, because a board is too old for it, or it has no members.
+    /// Whether the session stays disconnected, because it has no members and no results.
     is_held_back: bool,
     /// How many records the session has received on behalf of other connectors, by QoS.
     passed: [u64; 3],
@@ -153,18 +152,10 @@ impl Members {
         self.awaited.is_empty()
     }
 
-    /// Whether the shared session may connect: all boards must support it, and the awaited former sessions
-    /// must be closed. Waiting keeps messages that an older board cannot read out of the log. A shared outbox
-    /// always sends the results that it already has.
+    /// Whether the shared session may connect: the awaited former sessions must be closed. A shared outbox
+    /// without members connects only for the results that it already has.
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
-        let features = worker.shared().features();
-        let is_wanted = match self.sharing {
-            SessionSharingMode::OneSession => features.has(DataFeature::SharedSessions),
-            SessionSharingMode::Outbox if !self.outbox.is_empty() => true,
-            SessionSharingMode::Outbox => {
-                features.has(DataFeature::SharedOutboxes) && !self.members.is_empty()
-            }
-        };
+        let is_wanted = !self.is_unused();
         if !is_wanted && !self.is_held_back {
             // Report the broker as unreachable, so that the node becomes ready without waiting for this
             // session.
@@ -176,9 +167,7 @@ impl Members {
 
     /// Whether this is a shared outbox without results, whose egresses all have other sessions.
     pub(in crate::connector) fn is_unused(&self) -> bool {
-        self.sharing == SessionSharingMode::Outbox
-            && self.outbox.is_empty()
-            && (self.is_held_back || self.members.is_empty())
+        self.sharing == SessionSharingMode::Outbox && self.outbox.is_empty() && self.members.is_empty()
     }
 
     /// Whether this is a shared outbox that no egress of the module uses.
@@ -302,9 +291,6 @@ impl Members {
         status.received = status.received_by_qos.iter().sum();
         status.outbox_entries = self.outbox.iter().filter(|(member, _)| member.is_none()).count() as u64;
         status.outbox_in_flight = 0;
-        if self.is_held_back {
-            status.last_error = Some(OLDER_BOARD.to_owned());
-        }
         status.published = 0;
         status.moved_ms = status.unmoved_since_ms.max(self.finished_at.map(|at| at.as_millis()));
     }
@@ -344,6 +330,3 @@ fn birth_subscription(topic: &str) -> Option<Subscription> {
         message_id: None,
     })
 }
-
-const OLDER_BOARD: &str = "`oneSession` is not active yet, because a board of the cluster runs an older \
-    FogFun or has not connected since its upgrade: upgrade or remove that board";

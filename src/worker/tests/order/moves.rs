@@ -118,29 +118,6 @@ fn o7_an_alarm_does_not_wait_for_a_field_whose_topic_merely_crosses_its_own() {
     assert_eq!(plant.connections(), 3);
 }
 
-#[test]
-fn o12_a_crossing_field_keeps_its_order_while_older_and_newer_leaders_alternate() {
-    // An older leader counts the field as an output.
-    let older = crossing().replace("/state', source: field", "/state', source: output");
-    let mut plant = start(&older);
-    plant.bench.features = DataFeatures::before(DataFeature::CrossingFields);
-    plant.bench.sessions = SessionStart::TakeOver;
-
-    for (round, module) in [&older, &crossing(), &older, &crossing()].into_iter().enumerate() {
-        change(&mut plant, module);
-        send(&mut plant, round * 60..round * 60 + 30, |_| "state");
-        plant.live();
-        send(&mut plant, round * 60 + 30..(round + 1) * 60, |_| "state");
-        assert_ne!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
-    }
-
-    plant.bench.tell_features(0, DataFeatures::ALL);
-    send(&mut plant, 240..250, |_| "state");
-    plant.reconnect();
-    assert_eq!(plant.heard_on("home/a/state"), numbers(0..250));
-    assert_eq!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
-}
-
 /// Leaves three results in the outbox, with the topic under which 0.1.5 has stored those for a URL.
 fn with_results_for_a_url(yaml: &str) -> Linked {
     const STAND_IN: &str = "http:-/hook/hush";

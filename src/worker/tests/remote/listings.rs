@@ -3,7 +3,6 @@
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::state::key::group_of;
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::Value;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Specification;
@@ -136,21 +135,20 @@ fn second_of(tick: &serde_json::Value) -> i64 {
 }
 
 impl Meters {
-    fn new(workers: usize, missed: &str, features: DataFeatures) -> Self {
-        let mut meters = Self::without_schedule(workers, features);
+    fn new(workers: usize, missed: &str) -> Self {
+        let mut meters = Self::without_schedule(workers);
         schedule(&mut meters.bench, METER, &format!("every: 1 s, ids: all, missed: {missed}"));
         meters.live(3);
         meters
     }
 
-    fn without_schedule(workers: usize, features: DataFeatures) -> Self {
+    fn without_schedule(workers: usize) -> Self {
         let endpoint = Endpoint::new(
             |_| Some(Box::new(poll_meter) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long"), ("missed", "io.statefun.types/long")],
         );
 
         let mut meters = Self { bench: bench(&Ear::default(), workers), endpoint };
-        meters.bench.features = features;
         for id in [SLOW, QUICK] {
             meters.bench.send(&address(METER, id), "count");
         }
@@ -222,7 +220,7 @@ impl Meters {
 #[test]
 fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
     for (workers, missed) in [(1, "one"), (2, "one"), (2, "none")] {
-        let mut meters = Meters::new(workers, missed, DataFeatures::ALL);
+        let mut meters = Meters::new(workers, missed);
         meters.hang(30);
         assert_eq!(meters.waiting(), 1);
         assert_eq!(meters.missed_by(QUICK, 32), 0);
@@ -236,7 +234,7 @@ fn one_of_all_ids_misses_the_ticks_that_have_waited_ten_seconds_for_it() {
 #[test]
 fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
     for missed in ["one", "none"] {
-        let mut meters = Meters::new(2, missed, DataFeatures::ALL);
+        let mut meters = Meters::new(2, missed);
         meters.hang(5);
         meters.live(5);
         assert_eq!(meters.missed_by(SLOW, 12), 0);
@@ -244,21 +242,17 @@ fn an_id_that_is_busy_for_five_seconds_gets_every_tick() {
 }
 
 #[test]
-fn a_busy_id_misses_no_tick_with_missed_all_or_beside_an_older_board() {
-    for (missed, features) in
-        [("all", DataFeatures::ALL), ("one", DataFeatures::before(DataFeature::WaitingTicks))]
-    {
-        let mut meters = Meters::new(2, missed, features);
-        meters.hang(30);
-        meters.live(5);
-        assert_eq!(meters.missed_by(SLOW, 37), 0);
-    }
+fn a_busy_id_misses_no_tick_with_missed_all() {
+    let mut meters = Meters::new(2, "all");
+    meters.hang(30);
+    meters.live(5);
+    assert_eq!(meters.missed_by(SLOW, 37), 0);
 }
 
 #[test]
 fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
     for missed in ["one", "none"] {
-        let mut meters = Meters::new(2, missed, DataFeatures::ALL);
+        let mut meters = Meters::new(2, missed);
         meters.hang(20);
         meters.crash(3, 23_000);
 
@@ -270,7 +264,7 @@ fn the_missed_ticks_of_a_busy_id_are_counted_through_a_crash() {
 #[test]
 fn a_waiting_tick_that_was_handled_just_before_a_crash_is_neither_repeated_nor_missed() {
     for handled in 4..9 {
-        let mut meters = Meters::new(2, "one", DataFeatures::ALL);
+        let mut meters = Meters::new(2, "one");
         meters.hang(5);
         let clock_ms = 8_000 + meters.answer_until(handled);
         meters.crash(2, clock_ms + 500);
@@ -285,7 +279,7 @@ fn a_waiting_tick_that_was_handled_just_before_a_crash_is_neither_repeated_nor_m
 fn each_tick_is_handled_or_missed_once_after_any_stall_and_a_crash_at_any_tick() {
     for mut draw in rounds(8) {
         let missed = draw.one_of("missed", &["none", "one", "all"]);
-        let mut meters = Meters::new(draw.workers(), missed, DataFeatures::ALL);
+        let mut meters = Meters::new(draw.workers(), missed);
 
         // A tick is missed once it has waited for ten seconds.
         let stall = draw.around("seconds of the stall", 10);
@@ -313,7 +307,7 @@ fn a_busy_id_gets_the_ticks_of_two_schedules_in_the_order_of_their_times() {
     }
 
     for (missed, stall_seconds) in [("one", 8), ("one", 25), ("all", 8)] {
-        let mut meters = Meters::without_schedule(1, DataFeatures::ALL);
+        let mut meters = Meters::without_schedule(1);
         meters.endpoint = Endpoint::new(
             |_| Some(Box::new(check_order) as Box<dyn StatefulFunction>),
             vec![("count", "io.statefun.types/long")],

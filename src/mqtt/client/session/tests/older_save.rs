@@ -288,7 +288,6 @@ fn a_new_card_frees_its_packet_ids_unless_the_hub_declares_its_session() {
             source: EgressSourceKind::Output,
             spacing: Default::default(),
             has_qos_2: true,
-            separate_until: None,
         };
         let mut bench = Bench::new(SessionConfig { shared: Some(shared), ..config });
         bench.is_declared = is_declared;
