@@ -215,7 +215,7 @@ pub use node::{Node, NodeBuilder, NodeError};
 pub use value::message::{Headers, IngressRecord};
 pub use value::{Address, HttpRequest, TypeName, TypedValue, Value};
 // Internals. These modules are public only for this crate's tests, benchmarks and fuzzers. They may change in
-// any version, except for the items that the examples of a released version use.
+// any version.
 #[doc(hidden)]
 pub use {
     fogfun_advice as advice, fogfun_cluster as cluster,
@@ -250,54 +250,6 @@ pub mod guide_to_handlers {}
 #[doc = include_str!("../docs/reference/rust-handlers.md")]
 #[cfg(any(doc, doctest))]
 pub mod reference_of_handlers {}
-
-/// Another name for [the reference](mod@reference).
-#[cfg(doc)]
-pub mod reference_of_objects {}
-
-// Deprecated paths.
-
-#[doc(hidden)]
-#[deprecated = "its names are in `fogfun::value`"]
-pub mod address {
-    pub use fogfun_core::value::{Address, NameError, TypeName};
-}
-
-#[doc(hidden)]
-#[deprecated = "its names are in `fogfun`"]
-pub mod egress {
-    pub use fogfun_mqtt::record::{MqttRecord, MqttRecordError};
-}
-
-#[doc(hidden)]
-#[deprecated = "use `fogfun::value::message`"]
-pub mod message {
-    pub use fogfun_core::value::message::*;
-}
-
-#[doc(hidden)]
-#[deprecated = "use `fogfun::value::payload`"]
-pub mod payload {
-    pub use fogfun_core::value::payload::*;
-}
-
-#[doc(hidden)]
-#[deprecated = "use `fogfun::function::router`"]
-pub mod router {
-    pub use fogfun_core::function::router::*;
-}
-
-#[doc(hidden)]
-#[deprecated = "its names are in `fogfun::value`"]
-pub mod typed_value {
-    pub use fogfun_core::value::{TypedValue, UnknownFields, Value, ValueError};
-}
-
-#[doc(hidden)]
-#[deprecated = "its names are in `fogfun::value`"]
-pub mod values {
-    pub use fogfun_core::value::{Cbor, CborType, Json, JsonType};
-}
 
 /// Checks that the program in README.md compiles.
 #[cfg(doctest)]

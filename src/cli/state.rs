@@ -217,8 +217,7 @@ fn show(reply: AdminReply, json: bool, must_exist: bool) -> Result<Exit, Failure
     Ok(found)
 }
 
-/// Encodes state entries for `--json`. It adds each decoded value beside its base64, and the field `more`,
-/// which released versions print.
+/// Encodes state entries for `--json`. It adds each decoded value beside its base64.
 fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
     let decoded = |entry: &StateEntry| {
         let mut json = json!(entry);
@@ -234,7 +233,7 @@ fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
         json
     };
     let entries: Vec<_> = entries.iter().map(decoded).collect();
-    json!({ "answer": "state", "entries": entries, "next": next, "more": next.is_some() }).to_string()
+    json!({ "answer": "state", "entries": entries, "next": next }).to_string()
 }
 
 /// A table's key or a list's index as the live page shows it; `None` if there is none, or if it is binary.
@@ -285,6 +284,5 @@ mod tests {
         assert_eq!([&entry["subkey"], &entry["subkey_text"]], ["c2F0dXJkYXk=", "saturday"]);
         assert_eq!(entry["value"]["bytes"], "eyJrd2giOjEyfQ==");
         assert_eq!(entry["value"]["json"], json!({ "kwh": 12 }));
-        assert_eq!(json["more"], false);
     }
 }

@@ -38,9 +38,8 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
 
     let max = max.unwrap_or(if since.is_some() { CALLS_OF_A_SPAN } else { LATEST_CALLS });
     query.calls_max = Some(u32::try_from(max).unwrap_or(u32::MAX));
-    // An older node refuses a request with search options, so they are sent only if they are needed.
-    let query = (is_search || full || max > CallQuery::CALLS_BY_DEFAULT as usize).then_some(query);
-    let request = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
+    let request =
+        AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query: Some(query) };
 
     ask::shown(&data, &request, |reply| {
         let AdminReply::Why(mut history) = reply else {

@@ -1,8 +1,7 @@
 //! Asks a Python application for its wiring (its ingresses and egresses), and stores the last answer.
 //!
 //! With the variable `FOGFUN_REVIEW`, the application also checks its own code, and prints the findings as a
-//! last line of JSON. An older `fogfun` Python module ignores the variable, and an older node does not set
-//! it.
+//! last line of JSON.
 //!
 //! The application runs under a supervising shim process, as the node's programs do, so nothing that its
 //! import starts is left behind.
@@ -29,10 +28,9 @@ const KEPT_NAME: &str = "wiring";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
-/// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. `before` is null, because
-/// an older `fogfun` Python module reads it as the path of earlier declarations to compare the code with.
-/// `sources` asks for the key `source` of each MQTT egress, which an older node would refuse.
-const QUESTION: &str = r#"{"before": null, "renames": [], "sources": true}"#;
+/// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. Without `sources`,
+/// the Python package of 0.1.5 leaves out the key `source` of each MQTT egress.
+const QUESTION: &str = r#"{"sources": true}"#;
 /// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
 /// half of the service's `TimeoutStartSec`.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -108,15 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_with_a_witness_is_read_by_the_position_of_638647f() {
-        #[derive(Debug, PartialEq, Decode)]
-        struct Released(#[n(0)] i64, #[n(1)] u64, #[n(2)] Option<i32>, #[n(3)] Option<i64>);
+    fn an_offset_with_a_witness_has_golden_bytes() {
         let witness = Some(RecordFingerprint { offset: 8, hash: 7 });
         let position =
             ConsumerPosition { next: 9, witness, has_shrunk: Some(true), ..ConsumerPosition::default() };
         let bytes = minicbor::to_vec(position).unwrap();
         assert_eq!(bytes, b"\x86\x09\x00\xf6\xf6\x82\x08\x07\xf5");
-        assert_eq!(minicbor::decode::<Released>(&bytes).unwrap(), Released(9, 0, None, None));
     }
 
     #[test]

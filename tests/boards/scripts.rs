@@ -14,12 +14,10 @@ fn cluster_status_tells_a_script_which_boards_are_up_to_date() {
         board.start();
     }
     wait_states(&boards[0], ["active", "up-to-date", "up-to-date"], 0);
-    for phrase in ["standby, has everything", "standby, up to date"] {
-        wait_until(phrase, WAIT_MAX, || {
-            let text = String::from_utf8(boards[0].command(&["cluster", "status"]).stdout).unwrap();
-            text.lines().filter(|line| line.contains(phrase)).count() == 2
-        });
-    }
+    wait_until("the text has two standbys", WAIT_MAX, || {
+        let text = String::from_utf8(boards[0].command(&["cluster", "status"]).stdout).unwrap();
+        text.lines().filter(|line| line.contains("standby, up to date")).count() == 2
+    });
     boards[2].kill();
     wait_states(&boards[0], ["active", "unreachable", "up-to-date"], 4);
     boards[1].kill();

@@ -27,11 +27,6 @@ pub(super) fn check_endpoints(
             continue;
         }
 
-        // Older FogFun versions do not list the failing functions, so fall back to the time since which the
-        // endpoint fails.
-        let failing =
-            if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
-
         // Do not report an unanswered call twice: other rules cover a function that hangs for every id, and a
         // stalled program.
         let address = endpoint.unanswered.as_deref();
@@ -45,7 +40,7 @@ pub(super) fn check_endpoints(
         } else {
             lasting(endpoint.unanswered_since_ms, HANGS_AFTER_MS)
         };
-        let Some(since) = down.or(failing).or(slow) else {
+        let Some(since) = down.or(slow) else {
             continue;
         };
 
@@ -63,12 +58,7 @@ pub(super) fn check_endpoints(
                 };
                 Problem::new(AlarmKind::EndpointDown, text, advice)
             }
-            None if failing.is_none() => describe_unanswered_call(status, endpoint),
-            None => {
-                let text = text("Functions fail on every message");
-                let advice = "Fix the functions. Their messages wait, and nothing is lost.";
-                Problem::new(AlarmKind::EndpointFailing, text, advice)
-            }
+            None => describe_unanswered_call(status, endpoint),
         });
         problem.since_ms = earlier(problem.since_ms, clock.wall(since));
     }

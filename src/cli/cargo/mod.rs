@@ -18,7 +18,7 @@ pub(super) use self::project::Project;
 pub(super) use self::project::{binary_name, workspace_root};
 use super::arguments::Command;
 use super::load::module_text;
-use super::{Exit, print_error};
+use super::print_error;
 use crate::loading::module_file::{ModuleFile, has_application};
 use crate::{Module, loading};
 
@@ -102,8 +102,7 @@ fn ask_for_objects(directory: &Path) -> Result<EmbeddedModuleYaml, String> {
     let output = cargo.stdin(Stdio::null()).stderr(Stdio::inherit()).output();
     let output =
         output.map_err(|error| format!("cannot run cargo: {error}; install Rust from https://rustup.rs"))?;
-    // A usage error is tolerated, because a binary built with an older FogFun lacks `describe-objects`.
-    if !output.status.success() && output.status.code() != Some(Exit::Usage as i32) {
+    if !output.status.success() {
         return Err("`cargo run` failed. Its messages are above.".to_owned());
     }
     let printed = String::from_utf8_lossy(&output.stdout);

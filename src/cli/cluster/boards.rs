@@ -15,10 +15,6 @@ use crate::cli::terminal::{ColourMode, put, size};
 use crate::cli::words::{count, duration};
 use crate::cli::{Exit, Failure, arguments, ask, print, status};
 
-/// Scripts count the rows with one of these phrases: those for 0.1.1 the first, and those for 0.1.0 the
-/// second. Neither may change.
-const UP_TO_DATE: &str = "standby, up to date (standby, has everything)";
-
 /// The state of a board. Its keyword in the JSON must not change, because scripts wait for it.
 #[derive(Serialize, Clone, Copy)]
 #[serde(rename_all = "kebab-case")]
@@ -140,8 +136,8 @@ fn describe(copy: &ReplicaSummary, copies: &[ReplicaSummary], version: Option<&s
         BoardState::CannotServe => "standby, cannot serve".to_owned(),
         BoardState::Faulty => copy.flaw.unwrap_or_default().to_owned(),
         BoardState::Behind => format!("standby, {} behind", count(copy.lacks, "epoch")),
-        BoardState::Unknown => format!("{UP_TO_DATE}, unless an unreachable board has more"),
-        BoardState::UpToDate => UP_TO_DATE.to_owned(),
+        BoardState::Unknown => "standby, up to date, unless an unreachable board has more".to_owned(),
+        BoardState::UpToDate => "standby, up to date".to_owned(),
     };
     match &copy.version {
         Some(other) if Some(&other[..]) != version => format!("{state}, has version {other}"),
@@ -187,7 +183,7 @@ mod tests {
                 "unreachable for 1 minute",
                 "unreachable from here for 1 minute, but reached by attic",
                 "active, has version 2",
-                "standby, up to date (standby, has everything)"
+                "standby, up to date"
             ]
         );
     }

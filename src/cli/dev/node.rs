@@ -95,8 +95,6 @@ impl<'a> NodeProcess<'a> {
         command.arg("run").args(module).arg("--data").arg(data).args(["--page", page, "--board", board]);
         if let Some(directory) = &self.dry_data {
             directory.outlive(&mut command).map_err(failed)?;
-            // This is an option and not a variable, because an older FogFun refuses an unknown option. It
-            // would ignore a variable, and run live.
             command.arg("--for-dry-run");
             // `dev` itself lacks this variable if the developer has chosen the dry run at the prompt.
             command.env(DRY_RUN_VARIABLE, "1");

@@ -145,9 +145,7 @@ impl EntryFormatter {
 
     fn change(&self, change: &ChangeEntry, lines: &mut Vec<String>) {
         let ChangeEntry { name, before, after, fields, .. } = change;
-        // An older node does not mark such a write, so its values are compared here.
-        let is_whole = after.as_ref().is_some_and(|after| !after.is_cut);
-        if change.is_unchanged || is_whole && before == after {
+        if change.is_unchanged {
             if self.is_full {
                 let text = after.as_ref().map_or_else(|| "nothing".to_owned(), |after| self.shown(after));
                 lines.push(self.line(&format!("{name}, unchanged"), &text));
@@ -367,15 +365,14 @@ mod tests {
                 ..ChangeEntry::default()
             }
         };
-        let changes =
-            vec![write("marked", true, true), write("older", false, false), write("tail", true, false)];
+        let changes = vec![write("marked", true, true), write("tail", true, false)];
         let call = CallEntry { changes, ..CallEntry::default() };
         let lines = |is_full| {
             let lines = EntryFormatter { is_full, ..SCREEN }.call(&call);
             lines[1..].iter().map(|line| line.trim().to_owned()).collect::<Vec<_>>()
         };
         assert_eq!(lines(false), ["tail: 7… → 7…"]);
-        assert_eq!(lines(true), ["marked, unchanged: 7…", "older, unchanged: 7", "tail: 7… → 7…"]);
+        assert_eq!(lines(true), ["marked, unchanged: 7…", "tail: 7… → 7…"]);
     }
 
     #[test]

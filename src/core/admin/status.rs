@@ -43,11 +43,7 @@ impl Status {
             retain(&mut json["node"], &|name| !ACTIVE_ONLY.contains(&name));
         }
         if let Some(cluster) = &self.node.cluster {
-            let json = &mut json["node"]["cluster"];
-            retain(json, &|name| cluster.has_field(name));
-            // Inserts `"boards": null` if the field is missing, as released versions do on a board that is
-            // not a member.
-            json["boards"] = json["boards"].take();
+            retain(&mut json["node"]["cluster"], &|name| cluster.has_field(name));
         }
         json.to_string()
     }

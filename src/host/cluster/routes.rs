@@ -64,7 +64,7 @@ impl HttpRoute {
         let Some((term, leader)) = leader else { return Self::NoLeader };
         let Some(&(_, listen)) = leader.http_ports.into_iter().flatten().find(|(other, _)| other == name)
         else {
-            return Self::Closed("the active board runs an older version of FogFun or a different module");
+            return Self::Closed("the active board runs a different module");
         };
         if listen.ip().is_loopback() && !leader.is_on_this_machine() {
             return Self::Closed("the active board listens only on loopback; set `address: 0.0.0.0`");
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_port_stays_closed_if_the_leader_is_older_or_listens_only_on_loopback() {
-        assert!(route("0.0.0.0:1", OTHER, None).contains("older version"));
+        assert!(route("0.0.0.0:1", OTHER, None).contains("different module"));
         assert!(route("127.0.0.1:1", OTHER, Some("127.0.0.1:1")).contains("only on loopback"));
     }
 

@@ -1,6 +1,6 @@
 //! Warns of messages that a function's handlers will refuse, such as an ingress's records of the wrong type.
 //!
-//! Such mismatches are only warnings, because earlier FogFun versions accept these programs.
+//! Such mismatches are only warnings, because the function's other messages are still handled.
 
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::function::Handlers;

@@ -2,7 +2,6 @@
 
 use embassy_time::Duration;
 use fogfun_core::admin::Counter;
-use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
@@ -80,16 +79,8 @@ impl RemoteCalls {
 
         match reply.map_err(|error| failure_of(&error))? {
             ReplyOutcome::Done => {
-                let mut stop = BatchStop::read(body, envelopes)
+                let stop = BatchStop::read(body, envelopes)
                     .map_err(|error| FunctionError::new(error.to_string()))?;
-                // An older Python package runs on after a closed window. That window will overtake the failed
-                // message, and must not get its error.
-                if let Some(stop) = &mut stop
-                    && stop.handled > 0
-                    && effects.messages.iter().any(|sent| is_closed_window(&sent.argument))
-                {
-                    stop.cause = StopCause::ClosedWindow;
-                }
                 let handled = stop.as_ref().map_or(envelopes, |stop| stop.handled);
                 let batch = self.calls.batch(context.index);
                 let RemoteType { config, specs, .. } = &self.types[function.0];
