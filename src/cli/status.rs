@@ -317,7 +317,7 @@ fn letters_of(status: &Status, kind: DeadLetterKind) -> u64 {
 /// Lists the boards that force lower size limits on the cluster than this board would allow.
 fn lower_limits(status: &Status) -> Option<String> {
     let boards = status.node.cluster.as_ref()?.lower_limits.join(", ");
-    (!boards.is_empty()).then(|| format!("limited by less memory or an older FogFun on {boards}"))
+    (!boards.is_empty()).then(|| format!("limited by less memory on {boards}"))
 }
 
 /// Lists the boards that keep the cluster from storing newer kinds of data.

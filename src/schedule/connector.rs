@@ -1,8 +1,8 @@
 //! The schedules of one document as a [`Connector`]: it turns due ticks into records.
 //!
-//! A schedule's progress is stored under a key of kind `Accepted`, which earlier versions keep without
-//! reading it. Each target has separate progress, which advances at that function's speed. So a function that
-//! is down misses its ticks, instead of collecting them in its mailboxes.
+//! A schedule's progress is stored under a key of kind `Accepted`. Each target has separate progress, which
+//! advances at that function's speed. So a function that is down misses its ticks, instead of collecting them
+//! in its mailboxes.
 
 use std::sync::Arc;
 

@@ -34,7 +34,7 @@ pub(super) struct ScheduleProgress {
     #[cbor(n(4), default, skip_if = "BusyIds::is_empty")]
     pub(super) busy_ids: BusyIds,
     /// The UTC offset that the schedule's zone had at `last_ms`, if the rule is a fixed local time. Version
-    /// 0.1.2 ignores this field, and stores none.
+    /// 0.1.2 has stored none.
     #[n(5)]
     offset_seconds: Option<i32>,
 }

@@ -51,7 +51,7 @@ pub(super) fn list_retained(after: &[u8], storage: &Storage<impl BaseRead>) -> R
     Ok(AdminReply::Retained { records, next })
 }
 
-/// Earlier versions ignore this key, because no egress has its id.
+/// No egress has this key's id.
 const SETTINGS_KEY: Key<'static> = Key::Announced { id: ENTITY_SETTINGS_ID, topic: 0 };
 const NEVER_MS: u64 = u64::MAX;
 /// The size at which a page of retained values ends. Chosen: about 1,000 values, like a page of states.

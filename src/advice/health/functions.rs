@@ -169,7 +169,7 @@ pub(super) fn check_too_large(status: &Status) -> Vec<Problem> {
             _ => format!("{ids} ids wait, such as {function_type}/{id}, because {reason}"),
         };
         if !smaller.is_empty() {
-            text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
+            text += &format!(". These boards have less memory: {}", smaller.join(", "));
         }
         let advice = "Other ids keep running, and nothing is lost. Raise the limit, and restart. \
              `state delete` or `messages drop` also unblocks an \

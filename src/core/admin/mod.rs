@@ -142,8 +142,8 @@ pub enum AdminRequest {
     ClientList { clients: ClientQuery },
     /// Deletes all states of an id and the timers that it has set, without calling its function.
     ObjectDelete { function_type: String, id: String },
-    /// Cancels the timer with this key, which this function type and id have set. A node from 0.1.3 on also
-    /// accepts the timer's token as `key`.
+    /// Cancels the timer with this key, which this function type and id have set. The timer's token may stand
+    /// for `key`.
     TimerCancel { function_type: String, id: String, key: String },
     /// Returns the count 1 if the function type is bound, and 0 otherwise.
     Binds { function_type: String },

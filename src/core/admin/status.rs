@@ -312,8 +312,7 @@ pub struct StoreSummary {
     /// The time in which `bytes_written` and `syncs` were counted. It includes the time as a standby.
     pub counted_ms: u64,
     pub syncs: u64,
-    /// The writes of the last one to two hours, or of a longer time if the store was idle. Version 0.1.2 does
-    /// not report them.
+    /// The writes of the last one to two hours, or of a longer time if the store was idle.
     pub recent: Option<WriteCount>,
     pub segments: usize,
     pub spares: usize,
@@ -543,8 +542,7 @@ pub struct ClusterStatus {
     pub too_old: Vec<String>,
     /// Boards that run a different module.
     pub other_module: Vec<String>,
-    /// Members whose size limits are lower than this board's, because they have less memory or an older
-    /// release.
+    /// Members whose size limits are lower than this board's, because they have less memory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lower_limits: Vec<String>,
     /// Members whose release does not understand all kinds of data that this board can store.

@@ -40,7 +40,7 @@ pub struct SentAt {
 }
 
 impl SentAt {
-    /// Reads a result's send time from its headers. Earlier versions ignore these headers.
+    /// Reads a result's send time from its headers.
     pub fn read(envelope: &Envelope) -> Option<Self> {
         let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
         Some(Self { runtime_ms: number(RUNTIME)?, unix_ms: number(UNIX) })

@@ -30,8 +30,8 @@ pub struct SizeLimits {
 }
 
 impl SizeLimits {
-    /// The size limits of the smallest boards. They are also assumed for a board whose older release does not
-    /// report its memory.
+    /// The size limits of the smallest boards. They are also assumed for a board that has not reported its
+    /// memory.
     pub const DEFAULT: Self = Self {
         value_bytes: VALUE_BYTES_DEFAULT,
         body_bytes: 2 * VALUE_BYTES_DEFAULT,

@@ -186,8 +186,7 @@ pub struct SkipReason {
 }
 
 /// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
-/// lists no skipped message. An older version of the Python package lists none, and reports only how many it
-/// has [`skipped`].
+/// lists no skipped message.
 pub fn skips(body: &[u8], handled: u32) -> Vec<Option<SkipReason>> {
     let mut skips = Vec::new();
     for encoded in repeats(body, SKIP) {

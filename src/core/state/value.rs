@@ -225,9 +225,8 @@ pub fn decode_remembered(bytes: &[u8]) -> (Option<u64>, &[u8]) {
     marked.map_or((None, bytes), |(time, data)| (Some(u64::from_be_bytes(*time)), data))
 }
 
-/// These bytes follow the expiry time at the start of a `Seen` or `Announced` value; values written by older
-/// releases have neither. Those releases read the 16 bytes as two old message ids or as an outdated
-/// announcement, so they can share a cluster with this version.
+/// These bytes follow the expiry time at the start of a `Seen` or `Announced` value. The values that
+/// 0.1.0 has stored have neither.
 const EXPIRY_MARK: [u8; 8] = [0xFF; 8];
 
 pub fn encode_counter(next: u64, out: &mut Vec<u8>) {

@@ -141,8 +141,8 @@ impl QueuedRecord {
         Ok(record)
     }
 
-    /// Parses the body as an InfluxDB point. NaN is replaced by `null`, also in the stored value, so that
-    /// earlier versions can read it.
+    /// Parses the body as an InfluxDB point. NaN is replaced by `null`, also in the stored value, which
+    /// must be valid JSON.
     fn parse_point(&mut self) -> Result<Point, String> {
         Point::parse(&self.body).or_else(|error| {
             let Ok(Some(fixed)) = PayloadFormat::Json.check(&self.body.to_bytes(), None) else {
@@ -191,8 +191,7 @@ impl QueuedRecord {
         encode(&stored, out);
     }
 
-    /// The version of the stored format. Questions and records with parameters have higher versions, so that
-    /// an older FogFun leaves them unread instead of sending their raw JSON.
+    /// The version of the stored format. Questions and records with parameters have higher versions.
     fn version(&self) -> u8 {
         if self.has_parameters || self.value.typename == REQUEST_TYPENAME {
             PARAMETERS_VERSION

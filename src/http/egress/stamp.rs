@@ -1,7 +1,7 @@
 //! The metadata that the egress attaches to a result when a function sends it.
 //!
 //! The stamp travels in the headers of the value, so a wait in the backlog or a restart does not change it.
-//! Earlier versions ignore these headers, and their results have none.
+//! A result that an earlier version has stored may have none.
 
 use std::sync::Arc;
 

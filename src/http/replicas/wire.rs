@@ -5,7 +5,7 @@
 //! | `authorization` | each request | `Bearer` and the secret, if there is one |
 //! | `fogfun-version` | each request | the fingerprint of the code |
 //! | `fogfun-endpoint`, `fogfun-trial`, `fogfun-reply-bytes` | a call | those of the [`CallAttempt`] |
-//! | `fogfun-unrepeatable` | an operator's call | `true`. Its kind is `ordinary`, which 0.1.2 accepts |
+//! | `fogfun-unrepeatable` | an operator's call | `true`. Its kind is `ordinary` |
 //! | `fogfun-outcome` | a response | the program's status, or the name of an [`AttemptFailureKind`] |
 //! | `fogfun-time` | a response | the Unix microseconds that the function was told |
 //!

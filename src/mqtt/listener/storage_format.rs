@@ -43,20 +43,19 @@ pub(super) struct StoredSession<'a> {
     /// `Some(true)` if the client is disconnected only because the node stopped.
     #[n(6)]
     pub(super) is_expected: Option<bool>,
-    /// The client's will, if it is retained. Older versions delete the will when they start.
+    /// The client's will, if it is retained.
     #[b(7)]
     pub(super) will: Option<StoredWill<'a>>,
-    /// `Some(true)` if the session is clean, and stored only for its will. Older versions see the session as
-    /// expired.
+    /// `Some(true)` if the session is clean, and stored only for its will.
     #[n(8)]
     pub(super) is_clean: Option<bool>,
     /// `Some(true)` if the client has never published a record to an ingress. Older versions omit it.
     #[n(9)]
     pub(super) has_fed_no_ingress: Option<bool>,
-    /// Set if module.yaml has declared the session. Older versions drop this field when they start.
+    /// Set if module.yaml has declared the session.
     #[b(10)]
     pub(super) declaration: Option<StoredDeclaration<'a>>,
-    /// The `DeviceKey` that belongs to `will`. Versions up to 0.1.4 ignore and omit it.
+    /// The `DeviceKey` that belongs to `will`. Versions up to 0.1.4 have stored none.
     #[n(11)]
     pub(super) device: Option<u64>,
 }

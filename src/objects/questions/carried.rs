@@ -4,7 +4,7 @@
 //! fill its state. The ticket is `SERIES-NUMBER.CONTINUATION`, the last as JSON in Base64, and the answer
 //! repeats it. An asked object that replies later stores only [a short form](fogfun_core::admin::carried).
 //!
-//! The series are the arguments of the open question `carried`, which earlier versions keep unchanged.
+//! The series are the arguments of the open question `carried`.
 //!
 //! Invariants:
 //! - Only the call that clears a question's bit continues it.

@@ -335,8 +335,7 @@ impl DirectoryContents {
         compare_with_last_stop(&mut scan, &mut manifest, &listing);
         if is_log_lost {
             manifest.is_log_lost = Some(true);
-            // Also mark the log's end as lost, because earlier versions ignore `is_log_lost` and read only
-            // `lost_end`.
+            // Also mark the log's end as lost, because Raft reads only `lost_end`.
             scan.lost_end = scan.lost_end.max(Some((scan.last.term, u64::MAX)));
         }
 

@@ -19,8 +19,7 @@
 //! - A result moves between outbox and backlog atomically, in one log frame.
 //! - The overlay hides each result that has left the backlog, so a read finds only those that wait.
 //!
-//! Only the results are stored. At startup, their headers give their topics. Older releases ignore those
-//! headers, and send the results like any others.
+//! Only the results are stored. At startup, their headers give their topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -15,8 +15,7 @@
 //!
 //! Invariants:
 //! - Each tag belongs to a message of the mailbox, and stays in memory while that message is spilled.
-//! - A cancelled timer is stored whole, because an older FogFun release ignores the tag and delivers the
-//!   message.
+//! - A cancelled timer is stored whole, with its tag.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -13,8 +13,6 @@
 //! | handled it in a later epoch | the tombstone, which wins over the window in the log or the base |
 //! | skipped it | no message |
 //!
-//! Version 0.1.2 skips a tombstone as a cancelled timer, and delivers the other windows in arrival order.
-//!
 //! Invariants:
 //! - Windows are handled in arrival order. So one range describes them all, however long the backlog is.
 //! - Overtaking begins only between two calls, so the messages of a call stay the first ones.

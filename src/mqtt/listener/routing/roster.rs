@@ -5,10 +5,6 @@
 //!
 //! A change of the subscriber list is written with the next commit that happens anyway, or else after 10 s or
 //! at shutdown. A client that connects and disconnects between two writes causes none.
-//!
-//! Older versions mistake the subscriber list's keys for filters of removed ingresses, and delete them at
-//! their start. So the list is safe to store in a cluster with such boards, and is never stale after one of
-//! them was the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -9,7 +9,7 @@
 //! | a new card starts clean, and uses the old packet ids | their delete is committed before CONNACK |
 //! | a leader's module or version lacks the declaration | the session is an ordinary one from that start on |
 //!
-//! A declared session is stored like any persistent one, so boards of older versions can read it.
+//! A declared session is stored like any persistent one.
 
 use std::sync::Arc;
 

@@ -416,9 +416,7 @@ impl Session {
             return self.delete_stored_will(context);
         }
 
-        // Store a session with a will as if its client were connected. An older version then rewrites the
-        // session at its start and drops the will, which would otherwise survive that version's run and be
-        // stale.
+        // The format has a session with a will as if its client were connected.
         let is_absent = self.connection.is_none() && will.is_none();
         let absent_since_ms = is_absent.then(|| self.absent_since.as_millis());
         let declaration = self.declared.as_ref().map(|declared| StoredDeclaration {

@@ -140,8 +140,7 @@ impl UnreleasedPublish {
         }
     }
 
-    /// Encodes the entry for storage. The hash comes last, because older versions read only the last eight
-    /// bytes.
+    /// Encodes the entry for storage. The hash comes last, and the fingerprint before it is optional.
     fn encode(&self) -> Vec<u8> {
         match self.fingerprint {
             Some(fingerprint) => [fingerprint.encode(), self.hash.to_be_bytes()].concat(),
