@@ -22,7 +22,6 @@ use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemorySt
 use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeatures;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{EgressRecord, Message};
 use fogfun_core::value::question::{Question, RawAnswer, is_refusal_status};
@@ -343,7 +342,7 @@ impl Harness {
         );
 
         if let Some(function) = self.functions.get_mut(function_type) {
-            function.invoke(&mut context.with_clock(clock).with_features(DataFeatures::ALL), argument)?;
+            function.invoke(&mut context.with_clock(clock).on_node(), argument)?;
         }
         state.apply(&effects.mutations);
         Ok(effects)

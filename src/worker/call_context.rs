@@ -7,7 +7,6 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{Context, FunctionError};
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::support::DataFeatures;
 
 use super::delayed::Timers;
 use super::functions::FunctionTable;
@@ -24,7 +23,6 @@ pub(super) struct CallContext<'a, B> {
     pub(super) now: Instant,
     pub(super) index: InstanceIndex,
     pub(super) config: &'a WorkerConfig,
-    pub(super) features: DataFeatures,
     pub(super) account: &'a MemoryAccount,
     pub(super) instances: &'a mut Instances,
     pub(super) storage: &'a mut Storage<B>,

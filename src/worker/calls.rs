@@ -217,7 +217,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             now,
             index,
             config,
-            features: self.connectors.features(),
             account,
             instances,
             storage,

@@ -31,7 +31,6 @@ pub(super) struct Invocation<'a> {
     message_hash: u64,
     function: FunctionIndex,
     is_timed: bool,
-    features: DataFeatures,
 }
 
 pub(super) enum FunctionExit {
@@ -55,10 +54,10 @@ impl<'a> Invocation<'a> {
         envelope: &'a Envelope,
         function: FunctionIndex,
         is_timed: bool,
-        features: DataFeatures,
+        _: DataFeatures,
     ) -> Self {
         let message_hash = envelope_hash(envelope);
-        Self { now, address, address_hash, envelope, message_hash, function, is_timed, features }
+        Self { now, address, address_hash, envelope, message_hash, function, is_timed }
     }
 
     /// Whether this message has crashed the process too often.
@@ -101,8 +100,7 @@ impl<'a> Invocation<'a> {
         let headers = envelope.headers.as_deref();
         let context =
             Context::new(address, caller, headers, now.as_millis(), effects, &mut view, application);
-        let mut context =
-            context.with_clock(clock).with_sizes(config.limits.sizes).with_features(self.features);
+        let mut context = context.with_clock(clock).with_sizes(config.limits.sizes).on_node();
 
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, &envelope.value)));
         let completion = match result {

@@ -31,9 +31,6 @@ pub struct HelperRequest {
     /// The leader's size limits. They apply even if the board that runs the call has different limits.
     #[n(7)]
     pub sizes: SizeLimits,
-    /// The [`DataFeatures`](crate::support::DataFeatures) of the cluster. A leader up to 0.1.3 omits them.
-    #[n(8)]
-    pub features: Option<u8>,
 }
 
 /// A function's read of a state: one entry, all entries, or the last subkey. The string is the state's name.
@@ -74,7 +71,6 @@ impl HelperRequest {
             envelopes: Vec::new(),
             wall_ms,
             sizes: SizeLimits::DEFAULT,
-            features: None,
         }
     }
 

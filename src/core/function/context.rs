@@ -25,7 +25,6 @@ use crate::function::effects::{
 use crate::function::kinds::{StateKind, StateKinds};
 use crate::function::{Expiration, FunctionError, StatefulFunction};
 use crate::limits::{DELAY_MS_MAX, SizeLimits, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, TooLarge};
-use crate::support::{DataFeature, DataFeatures};
 use crate::value::message::{EgressRecord, Headers, Message};
 use crate::value::payload::Payload;
 use crate::value::question::Question;
@@ -86,7 +85,7 @@ pub struct Context<'a> {
     effects_bytes: usize,
     timer_changes: usize,
     sizes: SizeLimits,
-    features: DataFeatures,
+    is_on_node: bool,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
     /// Which kind of state (value, table or buffer) the function has used each name for. The function object
@@ -135,7 +134,7 @@ impl<'a> Context<'a> {
             effects_bytes: 0,
             timer_changes: 0,
             sizes: SizeLimits::DEFAULT,
-            features: DataFeatures::NONE,
+            is_on_node: false,
             state,
             directory,
             kinds: None,
@@ -177,17 +176,18 @@ impl<'a> Context<'a> {
         self.sizes.value_bytes
     }
 
-    /// Sets the kinds of stored data that every board understands.
+    /// Declares that a node makes this call, and neither Flink nor another caller of a URL.
     #[must_use]
     #[doc(hidden)]
-    pub fn with_features(self, features: DataFeatures) -> Self {
-        Self { features, ..self }
+    pub fn on_node(self) -> Self {
+        Self { is_on_node: true, ..self }
     }
 
+    /// Only a node restores short tickets and carried continuations, and lets closed windows overtake.
     #[must_use]
     #[doc(hidden)]
-    pub fn has_feature(&self, feature: DataFeature) -> bool {
-        self.features.has(feature)
+    pub fn is_on_node(&self) -> bool {
+        self.is_on_node
     }
 
     /// In a long loop, drops the timers or cancellations that the latest one repeats. The token must belong

@@ -21,7 +21,6 @@
 use smol_str::SmolStr;
 
 use super::outcome::printable;
-use crate::support::{DataFeature, DataFeatures};
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes, put_number};
 
 /// The time zone that a module names, in a form that needs no zone files where the function runs.
@@ -39,7 +38,7 @@ pub struct NamedZone {
 pub struct RequestExtension {
     /// The encoded protobuf fields that are the same in every request.
     fields: Vec<u8>,
-    limits: Option<(StateLimits, DataFeatures)>,
+    limits: Option<StateLimits>,
     encoded: Vec<u8>,
 }
 
@@ -78,18 +77,18 @@ impl RequestExtension {
         Self { fields, limits: None, encoded }
     }
 
-    /// Adds the cluster's size limits and features to the requests that a program gets from a worker. They
-    /// also ask it to stop at a closed window, which only a worker delivers before the rest of the batch.
-    pub fn set_limits(&mut self, limits: StateLimits, features: DataFeatures) {
-        if self.limits.replace((limits, features)) == Some((limits, features)) {
+    /// Adds the cluster's size limits to the requests that a program gets from a worker. They also offer what
+    /// only a worker can do: deliver a closed window before the rest of the batch, and restore continuations.
+    pub fn set_limits(&mut self, limits: StateLimits) {
+        if self.limits.replace(limits) == Some(limits) {
             return;
         }
         let mut fields = self.fields.clone();
         put_number(VALUE_BYTES, limits.value_bytes as u64, &mut fields);
         put_number(STATES_BYTES, limits.states_bytes as u64, &mut fields);
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
-        put_bool(TAKES_CARRIED_CONTINUATIONS, features.has(DataFeature::CarriedContinuations), &mut fields);
-        put_bool(TAKES_SHORT_TICKETS, features.has(DataFeature::ShortTickets), &mut fields);
+        put_bool(TAKES_CARRIED_CONTINUATIONS, true, &mut fields);
+        put_bool(TAKES_SHORT_TICKETS, true, &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }

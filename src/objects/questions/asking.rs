@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME, TOKEN_PREFIX};
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::HttpRequest;
 use fogfun_core::value::call::call_text;
 use fogfun_core::value::question::{QUESTION_TYPENAME, RawAnswer};
@@ -33,7 +32,7 @@ const CROWDED_BYTES: usize = 64 * 1024;
 /// retries. The asker's timer is only a fallback, so it fires this much later.
 const EGRESS_GRACE: Duration = Duration::from_secs(2);
 /// Added to the error about too many answers if some kind of question cannot be carried.
-const WITHOUT_CARRYING: &str = ". Each question may count on Flink, and until all boards have version 0.1.5";
+const WITHOUT_CARRYING: &str = ". Each question may count on Flink";
 const TEXT_CHARACTERS_MAX: usize = 200;
 
 pub(crate) struct Question {
@@ -89,19 +88,17 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
 }
 
 fn may_carry(context: &mut Context<'_>, questions: &OpenQuestions, part: &Part) -> Result<bool> {
-    let needed = match part.0 {
-        PartKind::Object(_) => DataFeature::CarriedContinuations,
-        PartKind::Outside { asked: QuestionTarget::Service(_), .. } => DataFeature::ShortTickets,
-        // The object stores each question to a task anyway, until that task runs.
-        PartKind::Outside { asked: QuestionTarget::Task(_), .. } => return Ok(false),
-    };
+    // The object stores each question to a task anyway, until that task runs.
+    if matches!(part.0, PartKind::Outside { asked: QuestionTarget::Task(_), .. }) {
+        return Ok(false);
+    }
 
     let awaited = questions.awaited();
     let is_crowded = awaited >= CROWDED_ANSWERS || OpenQuestions::stored_bytes(context)? >= CROWDED_BYTES;
-    Ok(is_crowded && awaited < AWAITED_MAX && context.has_feature(needed))
+    Ok(is_crowded && awaited < AWAITED_MAX && context.is_on_node())
 }
 
-/// The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
+/// The timer is the continuation with a failure, because it is the question's timeout.
 fn carried_timer(mut open: StoredQuestion, ticket: &str) -> Result<TypedValue> {
     open.answers = vec![Some(RawAnswer::default().unknown(TIMED_OUT))];
     open.ticket = Some(ticket.to_owned());
@@ -191,8 +188,7 @@ fn send(
 fn check_limits(context: &Context<'_>, questions: &OpenQuestions) -> Result {
     let awaited = questions.awaited();
     if awaited > AWAITED_MAX {
-        let can_carry = context.has_feature(DataFeature::ShortTickets);
-        let cause = if can_carry { "" } else { WITHOUT_CARRYING };
+        let cause = if context.is_on_node() { "" } else { WITHOUT_CARRYING };
         return Err(FunctionError::terminal(format!(
             "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, use more \
              ids, or send two plain messages as in docs/guide/questions.md{cause}"

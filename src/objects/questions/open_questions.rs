@@ -10,7 +10,6 @@ use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
@@ -121,7 +120,7 @@ impl ReplyTo {
 
     /// Drops the continuation that the asker's ticket carries, if the node can restore it.
     pub(super) fn shorten(&mut self, context: &Context<'_>) {
-        if context.has_feature(DataFeature::ShortTickets)
+        if context.is_on_node()
             && let Some(short) = short_ticket(&self.ticket)
         {
             self.ticket = short;

@@ -3,10 +3,15 @@
 
 use std::sync::Arc;
 
+use fogfun_core::Context;
+use fogfun_core::compute::helper::{FunctionSource, HelperFunctions, PrefetchedState};
 use fogfun_core::connector::io::DriverMessage;
+use fogfun_core::function::effects::Effects;
+use fogfun_core::function::testing::MemoryState;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{DataFeature, DataFeatures};
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::message::Message;
 use fogfun_http::egress::{self, OutgoingRequest, RequestOutcome, RequestReport};
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
@@ -237,30 +242,83 @@ fn c5_an_asked_method_can_reply_later() {
     assert_eq!(finish(&mut node_with_backlog(bench(), "relay", 250)), numbers(0..250));
 }
 
-#[test]
-fn c6_beside_an_older_board_all_continuations_are_stored() {
-    let mut node = node_with_backlog(bench(), "ask", 110);
-    node.bench.tell_features(0, DataFeatures::NONE);
-    while node.bench.status(0).messages_delayed < 110 {
-        node.bench.run(0, 1);
-    }
-    node.bench.commit();
-    node.bench.fold();
-    let is_carried = |value: &[u8]| value.escape_ascii().to_string().contains("carried");
-    assert!(!node.bench.base.values().iter().any(|(_, value)| is_carried(value)));
+/// Who invokes a function.
+#[derive(Clone, Copy, PartialEq)]
+enum Runtime {
+    Node,
+    /// `fogfun serve`, for Flink or another caller of a URL.
+    Url,
+}
 
-    node.bench.tell_features(0, DataFeatures::ALL);
-    assert_eq!(finish(&mut node), numbers(0..110));
+/// Invokes one object with each message, and returns the effects of the last.
+fn invoke_all(runtime: Runtime, messages: &[Message]) -> Effects {
+    let application = &*bench().application;
+    let mut served = HelperFunctions::default();
+    let mut whole = PrefetchedState::whole(0);
+    let mut state = MemoryState::default();
+
+    for Message { target, caller, argument, headers } in messages {
+        if runtime == Runtime::Url {
+            let envelope =
+                Envelope { caller: caller.clone(), value: argument.clone(), headers: headers.clone() };
+            served.run(application, target, &envelope, &mut whole, &|| 0).unwrap();
+            continue;
+        }
+        served.effects.clear();
+        let context = Context::new(
+            target,
+            caller.as_ref(),
+            headers.as_deref(),
+            0,
+            &mut served.effects,
+            &mut state,
+            application,
+        );
+        let mut function = application.make_function(target.function_type()).unwrap();
+        function.invoke(&mut context.on_node(), argument).unwrap();
+        state.apply(&served.effects.mutations);
+    }
+    served.effects
+}
+
+/// Returns the effects of the last record of a backlog, when the scale is crowded with questions.
+fn last_of_backlog(runtime: Runtime, verb: &str) -> Effects {
+    let record = |number| Message {
+        target: address("test/scale", "x"),
+        caller: None,
+        argument: format!("{verb} {number}").into(),
+        headers: None,
+    };
+    invoke_all(runtime, &Vec::from_iter((0..110).map(record)))
+}
+
+fn stores(effects: &Effects, text: &str) -> bool {
+    format!("{:?}", effects.mutations).contains(text)
+}
+
+#[test]
+fn c6_only_a_node_carries_the_continuations_of_questions_to_objects_and_services() {
+    for verb in ["ask", "post"] {
+        assert!(stores(&last_of_backlog(Runtime::Node, verb), "carried"), "{verb}");
+        assert!(!stores(&last_of_backlog(Runtime::Url, verb), "carried"), "{verb}");
+    }
+}
+
+#[test]
+fn c8_only_a_node_stores_short_tickets() {
+    const CARRIED_CONTINUATION: &str = ".eyJ0aGVu";
+    let question = last_of_backlog(Runtime::Node, "gather").messages;
+    assert!(!stores(&invoke_all(Runtime::Node, &question), CARRIED_CONTINUATION));
+    assert!(stores(&invoke_all(Runtime::Url, &question), CARRIED_CONTINUATION));
 }
 
 /// Returns a node on which the article has stored a question for each record.
-fn node_with_waiting_article(features: DataFeatures, records: usize) -> Linked {
+fn node_with_waiting_article(records: usize) -> Linked {
     let mut bench = bench();
     bench.limits.attempts_max = 2;
     bench.limits.backoff_min = TIMEOUT / 2;
     bench.limits.backoff_max = TIMEOUT / 2;
     bench.restart(1);
-    bench.tell_features(0, features);
     bench.send(&address("test/article", "other"), "stall");
 
     let mut node = node_with_backlog(bench, "gather", records);
@@ -272,24 +330,12 @@ fn node_with_waiting_article(features: DataFeatures, records: usize) -> Linked {
 #[test]
 fn c8_an_object_that_replies_later_does_not_store_the_continuations_of_its_askers() {
     for workers in [1, 3] {
-        let mut node = node_with_waiting_article(DataFeatures::ALL, 150);
+        let mut node = node_with_waiting_article(150);
         node.bench.fold();
         node.restart(workers);
         pass_minutes(&mut node, 1);
         assert_eq!(node.heard_on("out/x"), numbers(0..150));
     }
-}
-
-#[test]
-fn c8_beside_an_older_board_it_stores_whole_tickets_which_are_answered_after_the_upgrade() {
-    let mut node = node_with_waiting_article(DataFeatures::before(DataFeature::ShortTickets), 40);
-    node.bench.fold();
-    let is_whole = |value: &[u8]| value.escape_ascii().to_string().contains(".eyJ0aGVu");
-    assert!(node.bench.base.values().iter().any(|(_, value)| is_whole(value)));
-
-    node.restart(1);
-    pass_minutes(&mut node, 1);
-    assert_eq!(node.heard_on("out/x"), numbers(0..40));
 }
 
 #[test]
@@ -383,19 +429,6 @@ fn c10_the_egress_ends_a_carried_question_before_its_timer_does() {
     // Only the egress knows that it has not sent these. The first one has a request, and ends with that.
     let expected: Vec<_> = (1..110).map(|number| format!("{number}:rejected")).collect();
     assert_eq!(node.heard_on("out/x"), expected);
-}
-
-#[test]
-fn c10_beside_a_board_without_short_tickets_the_questions_to_a_service_are_stored() {
-    let mut node = node_with_backlog(bench(), "post", 110);
-    node.bench.tell_features(0, DataFeatures::before(DataFeature::ShortTickets));
-    node.live();
-    node.bench.fold();
-    let is_carried = |value: &[u8]| value.escape_ascii().to_string().contains("carried");
-    assert!(!node.bench.base.values().iter().any(|(_, value)| is_carried(value)));
-
-    echo(&mut node, 110);
-    assert_eq!(finish(&mut node), numbers(0..110));
 }
 
 #[test]

@@ -11,7 +11,6 @@ use super::state::State;
 use super::{Message, apply, encode};
 use crate::admin::windows::is_closed_window;
 use crate::function::{Context, FunctionError};
-use crate::support::DataFeature;
 use crate::value::TypedValue;
 
 /// How long after a window a removal's timer follows. Chosen: far above the rounding of delays.
@@ -44,10 +43,9 @@ impl Removal {
     }
 }
 
-/// Whether closed windows overtake the waiting messages, which they do only on a node. Flink and other
-/// callers of a URL report no feature. A node overtakes since the release that has this one.
+/// Whether closed windows overtake the waiting messages, which they do only on a node.
 pub fn do_windows_overtake(context: &Context<'_>) -> bool {
-    context.has_feature(DataFeature::WaitingTicks)
+    context.is_on_node()
 }
 
 /// Whether the call handles a closed window that its object's removal follows.

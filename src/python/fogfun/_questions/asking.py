@@ -62,7 +62,7 @@ _TEXT_CHARACTERS_MAX = 200
 _AT_LIMIT = "raised at a limit"
 
 _IN_ONE_CALL = "The questions of one call count, as do those of `ask_all`"
-_WITHOUT_CARRYING = "Each question may count on Flink, behind a URL, and until all boards have version 0.1.5"
+_WITHOUT_CARRYING = "Each question may count on Flink and behind a URL"
 
 
 class _Part(NamedTuple):
@@ -168,7 +168,7 @@ class Question(Generic[A]):
         suffix = "0" if part.id is None else encode_carried(question)
         send(part.message(f"{ticket}.{suffix}", self._timeout_ms))
 
-        # The timer is a continuation, so that an earlier version, which drops the answer, still runs it.
+        # The timer is the continuation with a failure, because it is the question's timeout.
         failed = state_json({**question, "answers": [{"failure": TIMED_OUT}], "ticket": ticket})
         timer = LazyMessage(context.address.typename, context.address.id, Value(CONTINUATION, True, failed))
         context.set_timer(self._timer_ms(), timer, TOKEN_PREFIX + ticket)
