@@ -30,8 +30,8 @@ impl ClusterCapabilities {
     }
 }
 
-/// A kind of stored data that [`LAST_RELEASE`] does not understand. A board gossips only the number of the first
-/// feature that it lacks, so a variant's number must never change or be used again.
+/// A kind of stored data that [`LAST_RELEASE`] does not understand. A board gossips only the number of the
+/// first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
     Questions = 2,

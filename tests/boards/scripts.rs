@@ -1,4 +1,4 @@
-//! Promise: a script can wait for the standbys, by the JSON of `cluster status` or by a released phrase.
+//! Promise: a script can wait for the standbys, by the JSON of `cluster status` or by its text.
 
 use crate::support::module_yaml::at_listener;
 use crate::support::mosquitto::free_port;

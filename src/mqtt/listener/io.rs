@@ -45,7 +45,7 @@ pub enum ListenerInput {
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
-        /// When the connection first reached any board, on the runtime clock. It may have waited there for long.
+        /// When the connection first reached any board, on the runtime clock. It may have waited there.
         reached: Instant,
         route: ClientRoute,
     },

@@ -139,7 +139,7 @@ struct ListenerConnector {
 }
 
 enum ListenerPhase {
-    /// The listener has not read its stored sessions yet. `users` is `None` until the I/O layer has sent them.
+    /// The listener has not read its stored sessions yet. `users` is `None` until the I/O layer sends them.
     Unread {
         is_outdated: bool,
         users: Option<Arc<BTreeSet<String>>>,

@@ -21,7 +21,7 @@ pub struct StoredCapabilities {
 impl StoredCapabilities {
     pub fn read(data: &Path) -> Self {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
-        // After an upgrade with all boards stopped, the file has the features of a version that no member runs.
+        // After an upgrade with all boards stopped, the file is that of a version that no member runs.
         let features = DataFeatures(read(FEATURES_FILE).parse().unwrap_or(0)).max(DataFeatures::LAST_RELEASE);
         let sizes = SizeLimits::from_memory(read(MEMORY_FILE).parse().unwrap_or(0));
         Self {
