@@ -138,7 +138,8 @@ explain! {
             "Results, questions or a subscriber's records are [a minute late](#late-or-refused-work), and \
              not catching up. Raise the egress's `rate` or `requestsMax` (`requests_max` in Python and \
              Rust), the listener's `inFlightMax` or Mosquitto's `max_inflight_messages`, or make the \
-             receiver faster.";
+             receiver faster. A slow call of [a function with an answer](python.md#functions-with-an-answer) \
+             raises this alarm after 5 s, if it holds up other callers.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Fix other alarms first.";
@@ -320,7 +321,8 @@ explain! {
             "Another producer's open transaction has blocked a partition for a minute.";
         HttpRetry, HttpFailing =>
             "Requests of an HTTP egress fail, or [the function of an output](../guide/database.md) fails or \
-             hangs, so results wait. You can [make a dead letter of a stuck result](http.md#a-stuck-sender).";
+             hangs, so results wait. You can [make a dead letter of a stuck result](http.md#a-stuck-sender). \
+             A question is repeated only until its timeout, and never becomes a dead letter.";
         QuestionsFailing =>
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
