@@ -213,7 +213,7 @@ explain! {
 
     "Keep less in a state":
     "Keep only the newest entries, or spread the data over more ids. At [the \
-     limit](../../boards/README.md#limits-on-sizes), each call that adds to the state fails." {
+     limit](guarantees.md#sizes), each call that adds to the state fails." {
         StateLarge =>
             "A state, or the total of an id's states, has passed three quarters of its limit. The log says \
              so at most once an hour for each field. `fogfun doctor` lists the largest of those that were \
@@ -223,7 +223,7 @@ explain! {
     "Raise the limits on sizes":
     "Raise the setting given in the alarm, and restart the node. In a cluster, do that on every board. Or \
      delete the state, or drop the message, which loses that data. \
-     [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
+     [Sizes](guarantees.md#sizes) has the limits." {
         ValueTooLarge =>
             "An id has a state or a message that was stored under a higher limit, or its call exceeds a \
              limit under `onFailure: block`. Only such ids wait, and nothing is lost.";

@@ -1,6 +1,7 @@
 //! What subscribers see of a device's will when the board through which it is connected fails.
 //!
-//! The first tests are the rows of the table in docs/reference/address.md. Each runs through all [`LOSSES`].
+//! The first tests are the rows of the table in docs/internals/protocols/listener.md. Each runs through
+//! all [`LOSSES`].
 
 use std::net::Ipv4Addr;
 
