@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use fogfun_core::state::epoch::utc;
 use fogfun_kafka::config::{
@@ -75,11 +76,11 @@ fn start_script(serving: &ServeSettings<'_>, host: &str, port: u16) -> String {
         _ if host == "localhost" => port.to_string(),
         _ => format!("0.0.0.0:{port}"),
     };
-    let within_quotes = |path: &Path| path.to_string_lossy().replace('\'', r"'\''");
+    let quoted = |path: &Path| shell_quoted(&path.to_string_lossy());
     include_str!("files/start.sh")
         .replace("{listen}", &listen)
-        .replace("{module}", &serving.module.map(within_quotes).unwrap_or_default())
-        .replace("{program}", &within_quotes(serving.program))
+        .replace("'{module}'", &quoted(serving.module.unwrap_or(Path::new(""))))
+        .replace("'{program}'", &quoted(serving.program))
 }
 
 /// A short hash of a namespace, for the URL at which Flink calls `serve`. From these hashes, `serve` knows to

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::Status;
 use fogfun_core::admin::flow_keys::{EGRESS_PREFIX, FUNCTION_PREFIX, INGRESS_PREFIX};
 use fogfun_core::admin::wording::count;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::connector::ConnectorConfig as _;
 use fogfun_core::connector::id::{IdPart, IdSource};
 use fogfun_core::remote::config::ServedTypes;
@@ -118,8 +119,8 @@ pub fn first_message(application: &Application) -> Option<String> {
         let port = if port == 1883 { String::new() } else { format!(" -p {port}") };
         let version = if broker.protocol == Protocol::V5 { " -V 5" } else { "" };
 
-        let quoted = topic.replace('\'', r"'\''");
-        Some(format!("mosquitto_pub -h {host}{port}{version} -q 1 -t '{quoted}' -m '{payload}'"))
+        let record = format!("-t {} -m {}", shell_quoted(&topic), shell_quoted(payload));
+        Some(format!("mosquitto_pub -h {host}{port}{version} -q 1 {record}"))
     })
 }
 

@@ -72,8 +72,8 @@ const COMMANDS_WITH_DATA: [&str; 18] = [
 
 /// Returns `word`, quoted for a shell if necessary.
 pub fn shell_quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "_./:@%+-".contains(letter));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    // The only error is a NUL, which no shell can pass to a program.
+    shlex::try_quote(&word.replace('\0', "")).unwrap_or_default().into_owned()
 }
 
 /// Removes the number that the standard library appends to an error of the operating system.
@@ -154,7 +154,7 @@ mod tests {
     fn a_command_can_be_pasted_into_a_shell() {
         let with = |command, data| with_data(command, Path::new(data));
         assert_eq!(with("fogfun top", "/var/lib/fogfun"), "fogfun top --data /var/lib/fogfun");
-        assert_eq!(with("fogfun top", "ada's data"), r"fogfun top --data 'ada'\''s data'");
+        assert_eq!(with("fogfun top", "ada's data"), r#"fogfun top --data "ada's data""#);
         assert_eq!(
             [with("fogfun top", "data"), with("journalctl -k", "/a")],
             ["fogfun top", "journalctl -k"]

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use jiff::Timestamp;
+use jiff::tz::Offset;
+
 /// The number of an epoch: 1, 2, 3 …; 0 is before the first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Epoch(pub u64);
@@ -29,25 +32,11 @@ pub struct EpochTimestamp {
     pub proven: Option<(u64, u64)>,
 }
 
-/// Formats Unix milliseconds as `2026-12-22 16:20:04 UTC`, by Howard Hinnant's `civil_from_days`. In that
-/// algorithm, years begin in March, and an era is 400 years.
+/// Formats Unix milliseconds as `2026-12-22 16:20:04 UTC`.
 pub fn utc(wall_ms: u64) -> String {
-    let days = wall_ms / 86_400_000 + 719_468;
-    let seconds = wall_ms / 1000 % 86_400;
-    let era = days / 146_097;
-    let day = days % 146_097;
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let year = era * 400 + year + month / 10;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = (month + 2) % 12 + 1;
-    format!(
-        "{year}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC",
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
+    let timestamp = Timestamp::from_second((wall_ms / 1000).cast_signed()).unwrap_or(Timestamp::MAX);
+    let time = Offset::UTC.to_datetime(timestamp);
+    format!("{} {:.0} UTC", time.date(), time.time())
 }
 
 #[cfg(test)]
@@ -59,5 +48,6 @@ mod tests {
         assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
         assert_eq!(utc(951_868_799_999), "2000-02-29 23:59:59 UTC");
         assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00 UTC");
+        assert_eq!(utc(u64::MAX), "9999-12-30 22:00:00 UTC");
     }
 }

@@ -1,22 +1,32 @@
-//! Percent-encodes text for a URL.
+//! Percent-encodes text for a URL, and decodes it.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+/// The bytes that are encoded in one segment of a path, or in one value of a query.
+const IN_COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const IN_PATH: &AsciiSet = &IN_COMPONENT.remove(b'/').remove(b':').remove(b'@');
 
 /// Encodes text as one segment of a path, or as one value in a query.
 pub fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    percent_encode(text.as_bytes(), b"", &mut encoded);
-    encoded
+    encode_component(text.as_bytes()).collect()
 }
 
-/// Appends `bytes` to a URL. Only letters, digits, `-._~` and the bytes in `kept` stay as they are.
-pub fn percent_encode(bytes: &[u8], kept: &[u8], out: &mut String) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    for &byte in bytes {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.extend(
-                [b'%', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]].map(char::from),
-            );
-        }
+/// Encodes all bytes but letters, digits and `-._~`.
+pub fn encode_component(bytes: &[u8]) -> impl Iterator<Item = &str> {
+    percent_encode(bytes, IN_COMPONENT)
+}
+
+/// Encodes several segments of a path, so that `/`, `:` and `@` stay too.
+pub fn encode_path(bytes: &[u8]) -> impl Iterator<Item = &str> {
+    percent_encode(bytes, IN_PATH)
+}
+
+/// Returns `None` if the result is not UTF-8, or if a `%` is not followed by two hexadecimal digits.
+pub fn percent_decoded(text: &str) -> Option<String> {
+    // The library would keep such a `%`, and so hide that a client does not encode its ids.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
+    percent_decode_str(text).decode_utf8().ok().map(String::from)
 }

@@ -6,7 +6,7 @@
 //! | `{"a": [1, 2]}` | `a=1&a=2`, as browsers send a choice of several |
 //! | `{"a": {"b": 1}, "c": [{"d": 2}]}` | `a[b]=1&c[0][d]=2`, as PHP, Rails and Stripe read it |
 
-use fogfun_core::value::percent::percent_encode;
+use fogfun_core::value::percent::encode_component;
 use serde_json::{Map, Value};
 
 /// The value is not a JSON object.
@@ -53,9 +53,9 @@ fn add_field(name: &str, text: &str, form: &mut String) {
     if !form.is_empty() {
         form.push('&');
     }
-    percent_encode(name.as_bytes(), b"", form);
+    form.extend(encode_component(name.as_bytes()));
     form.push('=');
-    percent_encode(text.as_bytes(), b"", form);
+    form.extend(encode_component(text.as_bytes()));
 }
 
 #[cfg(test)]

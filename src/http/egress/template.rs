@@ -10,7 +10,7 @@ use fogfun_core::limits::HEADER_BYTES_MAX;
 use fogfun_core::remote::url::{ServerAddress, Url, UrlError};
 use fogfun_core::value::Address;
 use fogfun_core::value::credentials::Secret;
-use fogfun_core::value::percent::percent_encode;
+use fogfun_core::value::percent::{encode_component, encode_path};
 use fogfun_core::value::request::Parameter;
 use hyper::header::HeaderValue;
 
@@ -109,10 +109,8 @@ impl UrlTemplate {
                 }
                 (_, None) => path.push(LEFT_OUT),
                 // The secret of a webhook may be several segments of the path.
-                (TemplatePart::File(_), Some(bytes)) if !is_in_query => {
-                    percent_encode(bytes, b"/:@", &mut path)
-                }
-                (_, Some(bytes)) => percent_encode(bytes, b"", &mut path),
+                (TemplatePart::File(_), Some(bytes)) if !is_in_query => path.extend(encode_path(bytes)),
+                (_, Some(bytes)) => path.extend(encode_component(bytes)),
             }
         }
         let path = without_left_out(path);

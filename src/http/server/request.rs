@@ -18,6 +18,7 @@ use bytes::Bytes;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::message::{Headers, METHOD};
+use fogfun_core::value::percent::percent_decoded;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::value::{TypedValue, Value};
 use hyper::header::{
@@ -216,22 +217,6 @@ fn split_method<'p, 'i>(
     }
     let text = format!("the path must end with `/<id>/<method>`; the methods are: {}", methods.join(", "));
     Err(ErrorResponse::new(StatusCode::NOT_FOUND, text))
-}
-
-pub fn percent_decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        let decoded = if byte == b'%' {
-            let mut digit =
-                || char::from(rest.next()?).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-            16 * digit()? + digit()?
-        } else {
-            byte
-        };
-        bytes.push(decoded);
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// `application/vnd.<typename>` is a type; all else is a string.

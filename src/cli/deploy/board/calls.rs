@@ -245,6 +245,5 @@ fn line_with(words: &[&str], more: &[impl AsRef<str>]) -> String {
 
 /// Joins words so that Bash reads the same words again.
 pub(crate) fn line_of(words: &[&str]) -> String {
-    let quote = |word: &&str| if word.is_empty() { "''".to_owned() } else { shell_quoted(word) };
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+    words.iter().copied().map(shell_quoted).collect::<Vec<_>>().join(" ")
 }

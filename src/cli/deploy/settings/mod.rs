@@ -151,8 +151,10 @@ impl DeploySettings {
     }
 
     fn mistake(&self, arguments: &Deploy) -> Option<&'static str> {
+        // A place stands unquoted in units and stack files.
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_./:@%+-".contains(letter);
         let is_place = |place: &String| {
-            (place.starts_with('/') || place.starts_with("s3://")) && shell_quoted(place) == *place
+            (place.starts_with('/') || place.starts_with("s3://")) && place.chars().all(is_plain)
         };
         if self.boards.is_empty() {
             Some("name the boards as you do for ssh: fogfun deploy pi@attic")

@@ -9,6 +9,7 @@ use fogfun_core::connector::OfferOutcome;
 use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
+use fogfun_core::value::percent::percent_decoded;
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
@@ -90,7 +91,7 @@ fn fetch(shared: &ServerState, request: &Request<Incoming>) -> Result<Response<F
     }
     request::refuse_pages(&[], request.headers())?;
     let path = request.uri().path();
-    let topic = request::percent_decoded(path.strip_prefix('/').unwrap_or(path)).unwrap_or_default();
+    let topic = percent_decoded(path.strip_prefix('/').unwrap_or(path)).unwrap_or_default();
     let mut queues = shared.queues.borrow_mut();
     match queues.pop(&topic) {
         Ok(Some(payload)) => {

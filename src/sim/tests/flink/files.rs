@@ -46,7 +46,7 @@ fn the_start_script_opens_serve_to_other_machines_only_if_its_url_needs_that() {
         ("http://functions:9", "0.0.0.0:9"),
     ] {
         let (_, script) = written_for(&application(""), url).pop().unwrap();
-        let expected = format!("program='/bin/fogfun'\nmodule='/it'\\''s/module.yaml'\nlisten='{listen}'\n");
+        let expected = format!("program=/bin/fogfun\nmodule=\"/it's/module.yaml\"\nlisten='{listen}'\n");
         assert!(script.contains(&expected), "{script}");
     }
 }
