@@ -221,6 +221,11 @@ impl ErrorCollector {
         self.errors.push(error);
     }
 
+    /// Counts errors that are not worth describing, because enough of their kind are described.
+    pub fn omit(&mut self, count: usize) {
+        self.omitted += count;
+    }
+
     /// Adds an error, and returns `None` for the value that could not be read.
     pub fn reject<T>(
         &mut self,

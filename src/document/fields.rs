@@ -23,6 +23,9 @@ pub struct MappingReader<'n> {
     missing: Vec<(&'static str, &'static str)>,
 }
 
+/// How many unknown keys of one mapping are described. Each costs a search of the file and of the known keys.
+const UNKNOWN_KEYS_MAX: usize = 10;
+
 /// Returns the help for a key that is often written in the wrong place, or `None` for any other key.
 pub type MisplacedKeyHint = fn(key: &str) -> Option<&'static str>;
 
@@ -117,20 +120,25 @@ impl<'n> MappingReader<'n> {
             self.reject_others(hint, errors);
             return;
         }
-        for MappingEntry { key, key_place, .. } in self.others() {
+        for MappingEntry { key, key_place, .. } in self.others().take(UNKNOWN_KEYS_MAX) {
             let message =
                 format!("unknown key `{key}` in {} is ignored, as in Stateful Functions", self.what);
             errors.warn(*key_place, message, self.help(key, hint));
+        }
+        if let Some(next) = self.others().nth(UNKNOWN_KEYS_MAX) {
+            let message = format!("this and all further unknown keys in {} are ignored too", self.what);
+            errors.warn(next.key_place, message, None);
         }
     }
 
     fn reject_others(&self, hint: MisplacedKeyHint, errors: &mut ErrorCollector) {
         let mut misspelt = Vec::new();
-        for MappingEntry { key, key_place, .. } in self.others() {
+        for MappingEntry { key, key_place, .. } in self.others().take(UNKNOWN_KEYS_MAX) {
             let unused = self.known.iter().copied().filter(|known| self.key_place(known).is_none());
             misspelt.extend(suggest::nearest(key, unused));
             errors.add(*key_place, format!("unknown key `{key}` in {}", self.what), self.help(key, hint));
         }
+        errors.omit(self.others().skip(UNKNOWN_KEYS_MAX).count());
         self.report_missing(&misspelt, errors);
     }
 
