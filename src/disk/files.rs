@@ -131,10 +131,9 @@ fn with_remedy(error: &io::Error, remedy: &str) -> io::Error {
     io::Error::new(error.kind(), format!("{}; {remedy}", without_error_number(&error.to_string())))
 }
 
-/// Reads text in UTF-8, UTF-16 or Windows-1252, with the bound of [`read_small`].
+/// Reads text with the bound of [`read_small`]. The caller must refuse the parts that are garbled.
 pub fn read_small_text(path: &Path) -> io::Result<String> {
-    let broken = || io::Error::new(io::ErrorKind::InvalidData, "the file is broken UTF-16; save it as UTF-8");
-    fogfun_core::value::text::decode(&read_small(path)?).ok_or_else(broken)
+    Ok(fogfun_core::value::text::decode(&read_small(path)?).into_owned())
 }
 
 /// Random bytes from the kernel.

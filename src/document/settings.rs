@@ -11,7 +11,7 @@ use std::{fmt, io};
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::credentials::Secret;
-use fogfun_core::value::text::decode_unicode;
+use fogfun_core::value::text::decode_whole;
 
 use super::error::{ErrorCollector, Span};
 use super::yaml::{Value, Yaml};
@@ -155,10 +155,11 @@ impl ReferencedFile {
 
     pub fn secret(&self, bytes: Vec<u8>, errors: &mut ErrorCollector) -> Option<String> {
         let path = self.path.display();
-        let is_text = decode_unicode(&bytes).is_some();
+        if let Err(error) = decode_whole(&bytes) {
+            return errors.reject(self.place, format!("`{path}`: {error}"), None);
+        }
         let Some(Secret(secret)) = Secret::from_file_content(bytes) else {
-            let what = if is_text { "empty" } else { "not UTF-8" };
-            return errors.reject(self.place, format!("`{path}` is {what}"), None);
+            return errors.reject(self.place, format!("`{path}` is empty"), None);
         };
         if secret.trim() != secret {
             let message = format!("`{path}` begins or ends with a space or an empty line");

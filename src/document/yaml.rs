@@ -8,10 +8,11 @@
 //!   message.
 //! - A syntax error stops parsing, because the rest is unreliable. All other errors are collected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use fogfun_core::limits::{MODULE_BYTES_MAX, MODULE_DEPTH_MAX, MODULE_NODES_MAX, MODULE_TEXT_BYTES_MAX};
+use fogfun_core::value::text::SAVE_AS_UTF_8;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::environment::substitute;
@@ -125,6 +126,12 @@ pub fn read(
         errors.add(Span::NOWHERE, message, None);
         return Vec::new();
     }
+    // The parser would take a NUL, as UTF-16 without a byte order mark has them, for the end of the file.
+    if let Some(index) = text.lines().position(|line| line.contains('\0')) {
+        not_utf_8(Span { line: index + 1, ..Span::NOWHERE }, errors);
+        return Vec::new();
+    }
+
     let mut builder = TreeBuilder {
         environment,
         errors,
@@ -196,7 +203,17 @@ struct OpenCollection {
 
 enum CollectionKind {
     Sequence(Vec<Yaml>),
-    Mapping { entries: Vec<MappingEntry>, merges: Vec<Yaml>, key: Option<(Option<String>, Span)> },
+    Mapping(OpenMapping),
+}
+
+#[derive(Default)]
+struct OpenMapping {
+    entries: Vec<MappingEntry>,
+    /// The line of each key in `entries`, so that finding a duplicate needs no search.
+    lines: BTreeMap<String, usize>,
+    merges: Vec<Yaml>,
+    /// The key whose value comes next. It has no text if it is invalid.
+    key: Option<(Option<String>, Span)>,
 }
 
 impl TreeBuilder<'_> {
@@ -216,9 +233,7 @@ impl TreeBuilder<'_> {
             }
             Event::MappingStart(anchor, tag) => {
                 self.check_tag(tag.as_deref(), place);
-                let collection =
-                    CollectionKind::Mapping { entries: Vec::new(), merges: Vec::new(), key: None };
-                self.begin(collection, anchor, place)?;
+                self.begin(CollectionKind::Mapping(OpenMapping::default()), anchor, place)?;
             }
             Event::SequenceEnd | Event::MappingEnd => self.end()?,
             Event::Alias(anchor) => {
@@ -274,7 +289,7 @@ impl TreeBuilder<'_> {
         let Some(open) = self.open.pop() else { return Ok(()) };
         let value = match open.collection {
             CollectionKind::Sequence(items) => Value::Sequence(items),
-            CollectionKind::Mapping { entries, merges, .. } => Value::Mapping(self.merged(entries, merges)),
+            CollectionKind::Mapping(mapping) => Value::Mapping(self.merged(mapping)),
         };
         let node = Yaml { place: open.place, value };
         let size = SubtreeSize {
@@ -296,20 +311,21 @@ impl TreeBuilder<'_> {
             None if node.value == Value::Null => {}
             None => self.documents.push(node),
             Some(CollectionKind::Sequence(items)) => items.push(node),
-            Some(CollectionKind::Mapping { entries, merges, key }) => match key.take() {
+            Some(CollectionKind::Mapping(OpenMapping { entries, lines, merges, key })) => match key.take() {
                 None => *key = Some(key_of(node, self.errors)),
                 Some((None, _)) => {}
                 Some((Some(name), _)) if name == MERGE_KEY => merges.push(node),
                 Some((Some(name), key_place)) => {
-                    if let Some(first) = entries.iter().find(|entry| entry.key == name) {
+                    if let Some(first) = lines.get(&name) {
                         let message = format!("`{name}` appears twice");
-                        let mut help = format!("the first is in line {}", first.key_place.line);
+                        let mut help = format!("the first is in line {first}");
                         if is_in_document {
                             help.push_str("; a line with only `---` must separate two documents");
                         }
                         self.errors.add(key_place, message, help);
                         return Ok(());
                     }
+                    lines.insert(name.clone(), key_place.line);
                     entries.push(MappingEntry { key: name, key_place, value: node });
                 }
             },
@@ -317,7 +333,10 @@ impl TreeBuilder<'_> {
         Ok(())
     }
 
-    fn merged(&mut self, mut entries: Vec<MappingEntry>, merges: Vec<Yaml>) -> Vec<MappingEntry> {
+    fn merged(&mut self, mapping: OpenMapping) -> Vec<MappingEntry> {
+        let OpenMapping { mut entries, lines, merges, .. } = mapping;
+        let mut keys: BTreeSet<String> = lines.into_keys().collect();
+
         for merge in merges {
             let sources = match merge.value {
                 Value::Sequence(items) => items,
@@ -327,7 +346,7 @@ impl TreeBuilder<'_> {
                 match source.value {
                     Value::Mapping(others) => {
                         for other in others {
-                            if !entries.iter().any(|entry| entry.key == other.key) {
+                            if keys.insert(other.key.clone()) {
                                 entries.push(other);
                             }
                         }
@@ -346,7 +365,7 @@ impl TreeBuilder<'_> {
     fn awaits_key(&self) -> bool {
         matches!(
             self.open.last(),
-            Some(OpenCollection { collection: CollectionKind::Mapping { key: None, .. }, .. })
+            Some(OpenCollection { collection: CollectionKind::Mapping(OpenMapping { key: None, .. }), .. })
         )
     }
 
@@ -354,6 +373,11 @@ impl TreeBuilder<'_> {
         if !quoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Value::Null;
         }
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            not_utf_8(place, self.errors);
+            return Value::Broken;
+        }
+
         let pasted =
             if quoted { lookalikes::explain_value(text) } else { lookalikes::explain_plain_value(text) };
         if let Some((message, help)) = pasted {
@@ -387,11 +411,16 @@ fn key_of(node: Yaml, errors: &mut ErrorCollector) -> (Option<String>, Span) {
     let place = node.place;
     match node.value {
         Value::Text(text) => (Some(text), place),
+        Value::Broken => (None, place),
         other => {
             errors.add(place, format!("a key must be a string, not {}", other.describe()), None);
             (None, place)
         }
     }
+}
+
+fn not_utf_8(place: Span, errors: &mut ErrorCollector) {
+    errors.add(place, "this line is not UTF-8", SAVE_AS_UTF_8.to_owned());
 }
 
 fn too_deep(place: Span, errors: &mut ErrorCollector) {

@@ -330,7 +330,7 @@ fn files_are_read_relative_to_the_module() {
     assert_eq!(session.broker.tls.as_ref().unwrap().ca, Some(PathBuf::from("etc/ca.pem")));
     for (extra, message) in [
         ("passwordFile: empty", "`etc/empty` is empty"),
-        ("passwordFile: binary", "`etc/binary` is not UTF-8"),
+        ("passwordFile: binary", "`etc/binary`: line 1 is not UTF-8: save the file as UTF-8"),
         ("passwordFile: long", "`etc/long` is too long for a password: MQTT allows 65,535 bytes"),
         ("passwordFile: gone", "cannot read `etc/gone`: no such file"),
         ("caFile: good", "`etc/good` is not a PEM file"),

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::value::text::{NotUtf8, decode, is_garbled};
 use ring::digest::{SHA256, SHA512, SHA512_OUTPUT_LEN, digest};
 use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512};
 
@@ -67,18 +68,13 @@ pub enum PasswordStrength {
 impl PasswordFile {
     /// Parses a users file. The error names the invalid line.
     pub fn read(bytes: &[u8]) -> Result<Self, PasswordFileError> {
-        let text = str::from_utf8(bytes).map_err(PasswordFileError::NotUtf8)?;
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
-        let lines = lines.enumerate().filter(|(_, line)| !line.is_empty());
-        let read_line = |(at, text): (usize, &str)| {
-            PasswordFileLine::read(text).ok_or_else(|| {
-                let line = at + 1;
-                if text.contains(":$argon2") {
-                    PasswordFileError::Argon2 { line }
-                } else {
-                    PasswordFileError::Malformed { line }
-                }
-            })
+        let text = decode(bytes);
+        let lines = text.lines().map(str::trim_end).zip(1..).filter(|(text, _)| !text.is_empty());
+        let read_line = |(text, line)| match PasswordFileLine::read(text) {
+            _ if !is_comment(text) && is_garbled(text) => Err(NotUtf8 { line }.into()),
+            Some(read) => Ok(read),
+            None if text.contains(":$argon2") => Err(PasswordFileError::Argon2 { line }),
+            None => Err(PasswordFileError::Malformed { line }),
         };
         lines.map(read_line).collect::<Result<_, _>>().map(Self)
     }
@@ -261,8 +257,8 @@ pub fn credentials(header: &[u8]) -> Option<(String, String)> {
 /// Why a text is not a valid users file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordFileError {
-    #[error("it is not UTF-8: save it as UTF-8, or recreate it with `fogfun passwd`")]
-    NotUtf8(#[source] std::str::Utf8Error),
+    #[error(transparent)]
+    Encoding(#[from] NotUtf8),
     #[error("line {line} has an Argon2 hash, which FogFun cannot check; {REMEDY}")]
     Argon2 { line: usize },
     #[error("line {line} is invalid or cut short; {REMEDY}")]
@@ -300,7 +296,22 @@ mod tests {
         assert!(read.remove("ada") && read.is_empty());
         assert!(users.set("a:b", "x", PasswordStrength::Chosen, [0; SALT_BYTES]).is_err());
         assert!(PasswordFile::read(b"ada:secret\n").unwrap_err().to_string().contains("line 1"));
-        assert!(PasswordFile::read(b"\xff\xfea\0").unwrap_err().to_string().contains("not UTF-8: save it"));
+    }
+
+    #[test]
+    fn a_file_is_read_as_editors_save_it_but_no_name_is_guessed() {
+        let mut users = PasswordFile::default();
+        users.set("jürgen", "secret", PasswordStrength::Random, [0; SALT_BYTES]).unwrap();
+        let text = users.to_text();
+
+        let utf_16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let commented = [b"# K\xfcche\r\n", text.as_bytes()].concat();
+        for saved in [utf_16, commented] {
+            assert!(PasswordFile::read(&saved).unwrap().verified("jürgen", "secret"));
+        }
+
+        let latin_1: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+        assert_eq!(PasswordFile::read(&latin_1), Err(NotUtf8 { line: 1 }.into()));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text, lacks_float};
+use crate::garbled::{garbled_text, may_be_garbled};
 use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
@@ -85,10 +86,27 @@ impl<'a> Arguments<'a> {
     pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, NoResultReason> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;
+        self.check_texts(parameter)?;
+
         match self.read::<T::Read>(parameter) {
             Ok(value) => Ok(value.into()),
             Err(error) => self.read_leniently::<T::Read>(parameter, context, error).map(Into::into),
         }
+    }
+
+    /// Refuses a text of a device's JSON in which the node has replaced a character.
+    fn check_texts(&self, parameter: &Parameter) -> Result<(), NoResultReason> {
+        let (ArgumentSource::Record(payload, ..) | ArgumentSource::Request(payload)) = self.source else {
+            return Ok(());
+        };
+        if may_be_garbled(payload)
+            && let Some(given) = self.given_by_device(parameter)
+            && let Some(text) = garbled_text(&given, &parameter.shape, &self.served.structs)
+        {
+            let reason = format!("`{text:.80}` is not UTF-8: let the device send UTF-8");
+            return Err(self.unfit(parameter, &serde::de::Error::custom(reason)));
+        }
+        Ok(())
     }
 
     /// Reads a value that serde has refused with `error` again, in the spelling that it accepts.

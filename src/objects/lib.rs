@@ -46,6 +46,7 @@ mod encoding;
 #[doc(hidden)]
 pub mod examples;
 mod fields;
+mod garbled;
 mod harness;
 mod lenient;
 mod message_ids;

@@ -333,8 +333,8 @@ pub(super) fn check_tables_of_spreadsheets(node: &Node) {
 
     let file = node.write_file("table", "");
     std::fs::write(&file, b"id,note\nHall,Stra\xdfe\n").unwrap();
-    expect(node, &format!("state import city/meter {}", file.display()), 0, "read as Windows-1252");
-    expect(node, "state get city/meter Hall note", 0, "Straße");
+    expect(node, &format!("state import city/meter {}", file.display()), 1, "line 2 is not UTF-8: save");
+    assert_eq!(export(node, ""), before);
     import(r#"{"id": "Hall", "note": "8.94902E+018"}"#, 0, "changed: note");
     import("id,note\nHall,8.94902E+018\n", 0, "imported: 1 row");
 

@@ -36,7 +36,19 @@ fn a_module_from_windows_is_read() {
         let (code, said) = run(bytes, &["check"]);
         assert_eq!(code, Some(0), "{said}");
     }
-    assert_refused(b"\xff\xfek\0i", &["check"], "save it as UTF-8");
+    for garbled in [&b"\xff\xfek\0i"[..], b"\0k\0i", b"kind: K\xfcche"] {
+        assert_refused(garbled, &["check"], "save the file as UTF-8");
+    }
+}
+
+#[test]
+fn of_many_unknown_keys_only_the_first_are_described() {
+    let keys: String = (0..40_000).map(|number| format!("  key{number}: 1\n")).collect();
+    let (code, said) = run(module().replacen("---\n", &format!("{keys}---\n"), 1), &["check"]);
+
+    assert_ne!(code, Some(0));
+    assert_eq!(said.matches("unknown key").count(), 10, "{said}");
+    assert!(said.contains("and 39990 more"), "{said}");
 }
 
 #[test]

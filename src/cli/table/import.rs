@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::objects::{Class, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::wording::{count, grouped};
-use fogfun_core::value::text::{decode, decode_unicode};
+use fogfun_core::value::text::{NotUtf8, decode_whole};
 use fogfun_core::value::{Address, TypeName};
 
 use super::ID;
@@ -73,16 +73,10 @@ fn read(file: &str) -> io::Result<String> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(io::Error::other("this is a spreadsheet's own format: save it as CSV"));
     }
-    if let Some(text) = decode_unicode(&bytes) {
-        return Ok(text);
-    }
-    let text =
-        decode(&bytes).ok_or_else(|| io::Error::other("the file is invalid UTF-16: save it as UTF-8"))?;
-    print_error(
-        "warning: the file is not UTF-8, so it is read as Windows-1252. If it has another encoding, letters \
-         beyond ASCII come out wrong: save it as UTF-8",
-    );
-    Ok(text)
+    let text = decode_whole(&bytes).map_err(|NotUtf8 { line }| {
+        io::Error::other(format!("line {line} is not UTF-8: save the table as \"CSV UTF-8\""))
+    })?;
+    Ok(text.into_owned())
 }
 
 /// Reads what is stored for the ids and fields of the table. A wrong row is left to the check.

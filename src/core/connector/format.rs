@@ -8,7 +8,7 @@
 //! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
 //!
 //! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
-//! - Bytes in JSON that are not UTF-8 are read as Windows-1252, as a device's `°` usually is.
+//! - Bytes in JSON that are not UTF-8 are replaced by U+FFFD.
 //! - An absent value is sent as an empty payload in every format.
 //! - Apart from that, a conversion never guesses.
 
@@ -181,6 +181,8 @@ pub enum DecodeError {
     TooLong { what: &'static str, bytes: usize, bytes_max: usize },
     #[error("the payload is not UTF-8")]
     NotUtf8,
+    #[error("the text at the JSON pointer `{pointer}` is not UTF-8: let the device send UTF-8")]
+    PointerNotUtf8 { pointer: String },
     #[error("the payload is not JSON: {cause}")]
     NotJson { cause: String },
     #[error("the JSON is nested too deeply: a `jsonPointer` can read payloads of at most 127 levels")]
@@ -208,7 +210,7 @@ impl DecodeError {
         match self {
             Self::Topic { .. } => DeadLetterKind::Topic,
             Self::TooLong { .. } => DeadLetterKind::TooLong,
-            Self::NotUtf8 => DeadLetterKind::NotUtf8,
+            Self::NotUtf8 | Self::PointerNotUtf8 { .. } => DeadLetterKind::NotUtf8,
             Self::NotJson { .. } | Self::JsonTooDeep => DeadLetterKind::NotJson,
             Self::NotNumber { .. } | Self::NumberRange { .. } => DeadLetterKind::NotNumber,
             Self::PointerMissing { .. }
@@ -254,15 +256,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_in_latin_1_arrives_as_utf_8() {
+    fn json_in_latin_1_arrives_with_replaced_characters() {
         let check =
             |json: &[u8], value_type| PayloadFormat::Json.check(&Bytes::copy_from_slice(json), value_type);
         let corrected = |json: &'static str| Ok(Some(Bytes::from(json)));
         for value_type in [None, Some("home/reading")] {
-            assert_eq!(check(b"{\"unit\":\"\xb0C\"}", value_type), corrected(r#"{"unit":"°C"}"#));
+            assert_eq!(check(b"{\"unit\":\"\xb0C\"}", value_type), corrected("{\"unit\":\"\u{fffd}C\"}"));
             assert_eq!(check(r#"{"unit":"°C"}"#.as_bytes(), value_type), Ok(None));
         }
-        assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected(r#"[null,"°C"]"#));
+        assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected("[null,\"\u{fffd}C\"]"));
         assert_eq!(check(b"[\xb0]", None).unwrap_err().kind(), "not-json");
     }
 }

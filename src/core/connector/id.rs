@@ -151,6 +151,10 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
         }
         match self.json.as_ref().and_then(|json| json.pointer(pointer)) {
             None => Err(DecodeError::PointerMissing { pointer: pointer.to_owned() }),
+            // Two devices whose ids differ only in a replaced character would share one object.
+            Some(serde_json::Value::String(text)) if text.contains(char::REPLACEMENT_CHARACTER) => {
+                Err(DecodeError::PointerNotUtf8 { pointer: pointer.to_owned() })
+            }
             Some(serde_json::Value::String(text)) => Ok(text.into()),
             Some(serde_json::Value::Bool(truth)) => Ok(truth.to_smolstr()),
             Some(serde_json::Value::Number(number)) if number.is_i64() || number.is_u64() => {

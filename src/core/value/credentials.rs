@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::text::decode_unicode;
+use super::text::decode_whole;
 
 /// The PEM files of a TLS connection.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -29,7 +29,7 @@ impl Secret {
     /// Reads a file's content without a byte order mark and the final line ending. `None` if that is empty,
     /// or neither UTF-8 nor UTF-16.
     pub fn from_file_content(bytes: Vec<u8>) -> Option<Self> {
-        let text = decode_unicode(&bytes)?;
+        let text = decode_whole(&bytes).ok()?;
         let secret = text.strip_suffix('\n').unwrap_or(&text);
         let secret = secret.strip_suffix('\r').unwrap_or(secret);
         (!secret.is_empty()).then(|| Self(secret.to_owned()))

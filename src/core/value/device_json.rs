@@ -1,12 +1,14 @@
 //! Reads the imperfect JSON that devices and web services send.
 //!
-//! It removes a byte order mark, reads bytes that are not UTF-8 as Windows-1252, and treats `nan` and `inf`
-//! as missing values.
+//! It removes a byte order mark, replaces bytes that are not UTF-8 by U+FFFD, and treats `nan` and `inf` as
+//! missing values.
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
-use super::text::{utf8_or_windows_1252, without_bom};
+use super::text::without_bom;
 
 /// Whether `nan` and `inf` in a device's JSON are replaced by `null` or rejected.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,12 +21,12 @@ pub(crate) enum NonFinitePolicy {
 pub(crate) fn check(payload: &[u8], no_numbers: NonFinitePolicy) -> Result<Option<Bytes>, serde_json::Error> {
     let read = |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json);
     let unmarked = without_bom(payload);
-    // The parser does not validate the strings that it skips, so invalid UTF-8 is recoded here. Rejecting the
-    // record would also lose its other fields, although a function may never look at the string.
-    let recoded = str::from_utf8(unmarked).is_err().then(|| utf8_or_windows_1252(unmarked));
-    let json = recoded.as_ref().map_or(unmarked, String::as_bytes);
+    // Rejecting a record for a `°` in Latin-1 would lose its other fields, although a function may never look
+    // at that text. The readers of ids and arguments refuse the texts that they use.
+    let text = String::from_utf8_lossy(unmarked);
+    let json = text.as_bytes();
     let Err(error) = read(json) else {
-        let is_corrected = recoded.is_some() || unmarked.len() < payload.len();
+        let is_corrected = matches!(text, Cow::Owned(_)) || unmarked.len() < payload.len();
         return Ok(is_corrected.then(|| Bytes::copy_from_slice(json)));
     };
     if no_numbers == NonFinitePolicy::Refused {

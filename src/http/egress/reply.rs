@@ -1,10 +1,10 @@
 //! What a server has said to a question, and how its body becomes that of the answer.
 //!
-//! The body is decompressed, decoded by its charset, and, if JSON, repaired as at an ingress. Invariant: a
-//! successful answer never has the body of a redirect response.
+//! The body is decompressed. JSON is then read as at an ingress, and a text in its declared charset.
+//! Invariant: a successful answer never has the body of a redirect response.
 
 use bytes::Bytes;
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
@@ -57,19 +57,15 @@ impl Reply {
     }
 
     fn decode(&self, body: &Bytes, format: AnswerFormat) -> Bytes {
-        if format == AnswerFormat::Raw {
-            return body.clone();
-        }
-        let text = match self.charset {
-            // Many servers declare Latin-1 by default, but send UTF-8.
-            Some(charset) if !charset.is_ascii_compatible() || str::from_utf8(body).is_err() => {
-                charset.decode(body).0.into_owned().into()
+        let decoded = match format {
+            AnswerFormat::Raw => None,
+            AnswerFormat::Json => PayloadFormat::Json.check(body, None).ok().flatten(),
+            AnswerFormat::Text => {
+                let (text, _, has_replaced) = self.charset.unwrap_or(UTF_8).decode(body);
+                (!has_replaced).then(|| text.into_owned().into())
             }
-            _ => body.clone(),
         };
-        let corrected =
-            if format == AnswerFormat::Json { PayloadFormat::Json.check(&text, None) } else { Ok(None) };
-        corrected.ok().flatten().unwrap_or(text)
+        decoded.unwrap_or_else(|| body.clone())
     }
 }
 
@@ -92,9 +88,7 @@ fn charset(response: &Response<Bytes>) -> Option<&'static Encoding> {
     let content_type = response.headers().get(CONTENT_TYPE)?.to_str().ok()?;
     let mut parameters = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
     let (_, label) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"))?;
-    let charset = Encoding::for_label_no_replacement(label.trim().trim_matches('"').as_bytes())?;
-    // If a server declares UTF-8 but sends invalid UTF-8, the body is read as if it declared no charset.
-    (charset != encoding_rs::UTF_8).then_some(charset)
+    Encoding::for_label_no_replacement(label.trim().trim_matches('"').as_bytes())
 }
 
 #[cfg(test)]
@@ -122,7 +116,7 @@ mod tests {
     fn a_text_is_decoded_by_its_charset_and_bytes_are_not() {
         for (charset, body, text) in [
             ("ISO-8859-1", &b"21 \xb0C"[..], "21 °C"),
-            ("ISO-8859-1", "21 °C".as_bytes(), "21 °C"),
+            ("unknown", "21 °C".as_bytes(), "21 °C"),
             ("\"windows-1251\"", b"\xe4\xe0", "да"),
             ("utf-16", b"\xfe\xff\0o\0k", "ok"),
         ] {
@@ -133,9 +127,18 @@ mod tests {
     }
 
     #[test]
+    fn json_is_utf_8_whatever_its_header_says() {
+        let json = r#"["żółty"]"#;
+        for charset in ["ISO-8859-1", "utf-16"] {
+            let header = ("content-type", &*format!("application/json; charset={charset}"));
+            assert_eq!(answer(200, header, json.as_bytes(), AnswerFormat::Json).body.unwrap(), json);
+        }
+    }
+
+    #[test]
     fn only_json_is_corrected_as_a_payload_is() {
         let body = |format| answer(200, ("server", "boiler"), b"[nan, \"\xb0C\"]", format).body;
-        assert_eq!(body(AnswerFormat::Json).unwrap(), r#"[null, "°C"]"#);
+        assert_eq!(body(AnswerFormat::Json).unwrap(), "[null, \"\u{fffd}C\"]");
         assert_eq!(body(AnswerFormat::Text), None);
     }
 

@@ -160,6 +160,17 @@ fn json_that_a_correction_makes_too_long_is_refused() {
 }
 
 #[test]
+fn an_id_that_is_not_utf_8_is_refused_but_another_text_is_not() {
+    let pointer = IdSource::JsonPointer("/room".into());
+    let subscription = Subscription { id: pointer, ..subscription(PayloadFormat::Json, Some("a/b")) };
+    let id = |payload| decoded(&subscription, payload).map(|record| record.id);
+
+    assert_eq!(id(b"{\"room\":\"hall\",\"unit\":\"\xb0C\"}"), Ok(Some("hall".into())));
+    let error = id(b"{\"room\":\"K\xfcche\"}").unwrap_err();
+    assert_eq!(error, "the text at the JSON pointer `/room` is not UTF-8: let the device send UTF-8");
+}
+
+#[test]
 fn an_id_comes_from_where_the_topic_says() {
     let id = |source, payload: &str| {
         let subscription = Subscription { id: source, ..subscription(PayloadFormat::Raw, Some("a/b")) };

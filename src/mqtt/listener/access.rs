@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::value::text::decode;
+use fogfun_core::value::text::{NotUtf8, decode, is_garbled};
 
 use super::config::ListenerConfig;
 use super::filter_tree::{is_filter, matches, matches_by};
@@ -53,8 +53,8 @@ pub(super) struct ClientIdentity<'a> {
 /// Why a file is not a valid access list.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    #[error("the file is not UTF-8: save it in that encoding")]
-    Encoding,
+    #[error(transparent)]
+    Encoding(#[from] NotUtf8),
     #[error("line {line} must begin with `user`, `topic` or `pattern`, or with `#` for a comment")]
     Keyword { line: usize },
     #[error("line {line} must name a user or a topic after its first word")]
@@ -67,13 +67,17 @@ pub enum AccessError {
 
 impl AccessList {
     pub fn read(bytes: &[u8]) -> Result<Self, AccessError> {
-        let text = decode(bytes).ok_or(AccessError::Encoding)?;
+        let text = decode(bytes);
         let mut list = Self::default();
         let mut user = None;
         for (text, line) in text.lines().map(str::trim).zip(1..) {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
+            if is_garbled(text) {
+                return Err(NotUtf8 { line }.into());
+            }
+
             match (first_word(text), user) {
                 (("user" | "topic" | "pattern", ""), _) => return Err(AccessError::Incomplete { line }),
                 (("user", name), _) => user = Some(name),
@@ -236,6 +240,12 @@ pattern deny cmnd/%u/reset
         assert_eq!(AccessList::read(&wide), AccessList::read(LIST.as_bytes()));
         let with_latin_1 = [b"# K\xfcche", LIST.as_bytes()].concat();
         assert_eq!(AccessList::read(&with_latin_1), AccessList::read(LIST.as_bytes()));
+    }
+
+    #[test]
+    fn a_rule_in_another_encoding_is_refused_instead_of_matching_nothing() {
+        let list = b"# \xa3azienka\ntopic read #\ntopic deny \xb3azienka/#\n";
+        assert_eq!(AccessList::read(list), Err(NotUtf8 { line: 3 }.into()));
     }
 
     #[test]

@@ -123,6 +123,17 @@ fn a_record_without_a_value_is_skipped_and_one_without_a_field_fails() -> Result
 }
 
 #[test]
+fn bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes() -> Result {
+    let mut harness = with_room();
+    harness.publish("zigbee/a", b"{\"celsius\": 20, \"unit\": \"\xb0C\"}")?;
+    assert_eq!(harness.object::<Room>("a")?.celsius, Some(0.1));
+
+    let refused = harness.publish("zigbee/a", b"{\"celsius\": 20, \"action\": \"dr\xfccken\"}");
+    assert_says(&failure(refused), "`dr\u{fffd}cken` is not UTF-8");
+    Ok(())
+}
+
+#[test]
 fn a_field_is_published_when_it_changes_and_its_topic_sets_it() -> Result {
     let mut harness = with_room();
     let first = harness.publish("zigbee/a", r#"{"celsius": 20}"#)?;

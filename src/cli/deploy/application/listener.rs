@@ -71,7 +71,7 @@ pub(crate) fn board_with_newest_users(boards: &[BoardFacts]) -> Option<&BoardFac
 
 /// Whether an access list has a rule that can apply to the user `devices`.
 pub(crate) fn mentions_devices(access_list: &str) -> bool {
-    access_list.trim_start_matches('\u{feff}').lines().any(|line| {
+    access_list.lines().any(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
         matches!(words[..], ["user", DEVICES_USER] | ["pattern", ..])
     })

@@ -20,7 +20,9 @@ use std::path::{Component, Path, PathBuf};
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
+use fogfun_core::value::text::decode_whole;
 use fogfun_disk::files::read_small;
+use fogfun_disk::files::read_small_text;
 use fogfun_host::users::random_password;
 use fogfun_module::Specification;
 use fogfun_module::users::PasswordFile;
@@ -184,7 +186,7 @@ impl Application {
                 return Err(FIXED_BROKER.into());
             }
             application.add_devices(read_devices_password(settings, kept)?.as_deref(), boards)?;
-            if fs::read_to_string(settings.site.find(ACCESS_LIST))
+            if read_small_text(&settings.site.find(ACCESS_LIST))
                 .is_ok_and(|it| !listener::mentions_devices(&it))
             {
                 application.warnings.push(NO_RULE_FOR_DEVICES.to_owned());
@@ -226,10 +228,11 @@ impl Application {
         chosen: Option<&[u8]>,
         boards: &[BoardFacts],
     ) -> Result<(), Failure> {
-        let chosen = chosen.map(String::from_utf8_lossy);
+        let chosen =
+            chosen.map(decode_whole).transpose().map_err(|error| format!("{DEVICES_PASSWORD}: {error}"))?;
         let stored = boards.iter().find_map(|board| board.secret(DEVICES_PASSWORD));
         let password = match chosen.as_deref().or(stored) {
-            Some(text) => text.trim_start_matches('\u{feff}').trim().to_owned(),
+            Some(text) => text.trim().to_owned(),
             None => random_password()?,
         };
         if password.contains(char::is_control) {
@@ -505,7 +508,7 @@ fn name_of(module: &Specification) -> String {
 fn system_packages() -> Vec<&'static str> {
     let mut system_packages = Vec::new();
     let mut entries = fs::read_dir(".").into_iter().flatten().flatten();
-    let requirements = fs::read_to_string("requirements.txt");
+    let requirements = read_small_text(Path::new("requirements.txt"));
     if requirements.is_ok() || entries.any(|entry| entry.path().extension() == Some("py".as_ref())) {
         system_packages.extend(["python3", PROTOBUF]);
     }

@@ -9,6 +9,7 @@
 //! ignored. That keeps an outdated folder from bringing back an old password or a removed user. Each change
 //! adds a comment, so the list with the most comments is the newest.
 
+use fogfun_core::value::text::decode;
 use std::collections::BTreeMap;
 
 use fogfun_disk::files::random;
@@ -30,8 +31,8 @@ pub(crate) struct UserList {
 
 impl UserList {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(bytes);
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
+        let text = decode(bytes);
+        let lines = text.lines().map(str::trim_end);
         Self { lines: lines.filter(|line| !line.is_empty()).map(str::to_owned).collect() }
     }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use fogfun_core::value::text::{SAVE_AS_UTF_8, is_garbled};
 use fogfun_disk::files::read_small_text;
 
 pub(crate) const VARIABLES_FILE: &str = "deploy.env";
@@ -30,6 +31,8 @@ pub(crate) enum SyntaxError {
     Unclosed,
     #[error("only a comment may follow the closing quote; put the whole value in the other kind of quotes")]
     AfterQuote,
+    #[error("this line is not UTF-8: {SAVE_AS_UTF_8}")]
+    Encoding,
 }
 
 /// Reads the variables from the file at `path`. A missing file counts as empty.
@@ -46,7 +49,7 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
 pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
     // A CR in quotes belongs to the value, unless the file has no other line ends.
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
-    let text = text.trim_start_matches('\u{feff}').replace(line_end, "\n");
+    let text = text.replace(line_end, "\n");
 
     let mut variables = Variables::new();
     let mut rest = text.trim_start();
@@ -56,6 +59,9 @@ pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
         } else {
             let number = text[..text.len() - rest.len()].matches(LINE_ENDS).count() + 1;
             let (name, value, after) = assignment(rest).map_err(|mistake| (number, mistake))?;
+            if is_garbled(&value) {
+                return Err((number, SyntaxError::Encoding));
+            }
             variables.insert(name.to_owned(), value);
             rest = after;
         }
@@ -79,6 +85,7 @@ fn assignment(text: &str) -> Result<(&str, String, &str), SyntaxError> {
         text.split_once('=').filter(|(left, _)| !left.contains(LINE_ENDS)).unwrap_or_default();
     let name = match left.split_whitespace().collect::<Vec<_>>()[..] {
         [name] | ["export", name] if is_name(name) => name,
+        _ if is_garbled(left) => return Err(SyntaxError::Encoding),
         _ => return Err(SyntaxError::NoAssignment),
     };
     let start = right.trim_start_matches([' ', '\t']);
@@ -142,8 +149,9 @@ mod tests {
             ("A=a#b", "a#b"),
             ("A=#b", "#b"),
             ("A= # none", ""),
+            ("# K\u{fffd}che\nA=a # K\u{fffd}che", "a"),
             ("A=two words \t# since May", "two words"),
-            ("\u{feff}export  A = $HOME\r\n", "$HOME"),
+            ("export  A = $HOME\r\n", "$HOME"),
             (r##"A="Garden #7"# "new""##, "Garden #7"),
             (r#"A='"\n' # it's so"#, r#""\n"#),
             (r#"A="\"\\n\n\d""#, "\"\\n\n\\d"),
@@ -165,6 +173,8 @@ mod tests {
             ("set B=1", SyntaxError::NoAssignment),
             ("B=\"open\nC=1", SyntaxError::Unclosed),
             ("B='it's'", SyntaxError::AfterQuote),
+            ("B=gr\u{fffd}n", SyntaxError::Encoding),
+            ("B\0=\01\0", SyntaxError::Encoding),
         ] {
             assert_eq!(parse(&format!("A='1\n2'\n{line}")), Err((3, mistake)));
         }

@@ -120,7 +120,7 @@ class OutsideCodecs(Codecs):
 
     @cached_property
     def _without_respelling(self) -> OutsideCodecs:
-        return OutsideCodecs(self._names, self._localise, respells=False) if self._respells else self
+        return type(self)(self._names, self._localise, respells=False) if self._respells else self
 
     def _of_choice(self, values: dict[Any, Any]) -> Codec:
         return _lenient(super()._of_choice(values))

@@ -106,13 +106,10 @@ def _response(answer: Any, format: str | None) -> dict[str, Any]:
 
 
 def _corrected_json(body: bytes) -> bytes:
-    """Reads other encodings and NaN as the node does. A body that is still no JSON stays as it is."""
+    """Reads invalid UTF-8 and NaN as the node does. A body that is still no JSON stays as it is."""
+    text = body.decode("utf-8-sig", "replace")
+    text = _TEXT_OR_NOT_FINITE.sub(lambda found: found[1] or "null", text)
     try:
-        try:
-            text = body.decode("utf-8-sig")
-        except UnicodeDecodeError:
-            text = body.decode("cp1252")
-        text = _TEXT_OR_NOT_FINITE.sub(lambda found: found[1] or "null", text)
         json.loads(text)
     except ValueError:
         return body

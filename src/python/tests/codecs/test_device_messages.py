@@ -53,6 +53,20 @@ class Reading(unittest.TestCase):
         self.check("value: Annotated[str, Key('from')]", ("", "hall"))
         self.check("value: Dust", ({"PM2.5": 8}, "Dust(fine=8.0, state='idle')"))
 
+    def test_bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes(self) -> None:
+        payload = b'{"value": 21, "unit": "\xb0C", "PM2.5": 8, "state": "\xe4", "all": ["a", "\xfc"]}'
+        self.check("*, value: int", (payload, "21"))
+        self.check("value: dict", (b'{"unit": "\xb0C"}', "{'unit': '\ufffdC'}"))
+        self.check("value: str", ("its own \ufffd", "its own \ufffd"))
+        for parameter in [
+            "*, value: int, unit: str",
+            "*, value: Annotated[Union[int, str], Key('unit')]",
+            "*, value: Annotated[List[str], Key('all')]",
+            "value: Dust",
+        ]:
+            with self.subTest(parameter), self.assertRaisesRegex(Reject, "\ufffd.* is not UTF-8: let the"):
+                harness_with(parameter).publish("in/x/hall", payload)
+
     def test_bytes_are_base64_where_a_key_says_so(self) -> None:
         rows = [({"data": "AAAA"}, r"b'\x00\x00\x00'"), ({"data": "-_8"}, r"b'\xfb\xff'")]
         self.check("*, value: Annotated[bytes, Key('data', base64=True)]", *rows)
