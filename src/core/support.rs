@@ -34,8 +34,6 @@ impl ClusterCapabilities {
 /// first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
-    Questions = 2,
-    Parameters,
     /// [Lists of message ids](crate::connector::id::RecentIds) with fingerprints of the payloads, and the
     /// archives of their bursts.
     MessageIdFingerprints = 13,

@@ -10,7 +10,6 @@ use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{CallClock, Context, FunctionError, InvocationNote, StatefulFunction};
 use fogfun_core::remote::extension::{SkipReason, UndecodedAnswer};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeatures;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::QUEUED;
 use fogfun_core::value::question::ANSWER_TYPENAME;
@@ -54,7 +53,6 @@ impl<'a> Invocation<'a> {
         envelope: &'a Envelope,
         function: FunctionIndex,
         is_timed: bool,
-        _: DataFeatures,
     ) -> Self {
         let message_hash = envelope_hash(envelope);
         Self { now, address, address_hash, envelope, message_hash, function, is_timed }

@@ -147,8 +147,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
-        let features = self.connectors.features();
-        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed, features);
+        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
         if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }

@@ -755,10 +755,6 @@ const REPLAYED: Epoch = Epoch(1);
 /// this number is never evicted.
 const WORKING: Epoch = Epoch(u64::MAX);
 
-/// Why the worker refuses to use a feature that not all boards are known to support.
-const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
-    since its upgrade: see `fogfun status`, and upgrade or remove that board";
-
 /// The stable index of a function.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct FunctionIndex(pub(crate) usize);

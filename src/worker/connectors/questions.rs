@@ -17,7 +17,6 @@ use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::remote::extension::UndecodedAnswer;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeature;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
@@ -31,7 +30,7 @@ use crate::epochs::Urgency;
 use crate::io::ConnectorIndex;
 use crate::outputs::OutputQueue;
 use crate::storage::Storage;
-use crate::{CONNECTOR_TYPE, InvocationMonitor, OLDER_BOARD, Worker};
+use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
 /// The recent failures of questions (requests whose answer a function awaits), for `status`.
 #[derive(Default)]
@@ -103,15 +102,11 @@ impl Connectors {
         self.failures.recent.clone()
     }
 
-    /// Checks that a function may send an `HttpRequest` to this egress: the egress must support it, and so
-    /// must all boards of the cluster.
+    /// Checks that a function may send an `HttpRequest` to this egress.
     #[cold]
     pub(super) fn check_request(&self, index: ConnectorIndex) -> Result<(), &'static str> {
         if !self.slots[index].takes_requests {
             return Err("only an HTTP egress has named placeholders: send the plain value");
-        }
-        if !self.features.has(DataFeature::Parameters) {
-            return Err(OLDER_BOARD);
         }
         Ok(())
     }
@@ -122,12 +117,7 @@ impl Connectors {
             let name = slot.config.name();
             return Err(format!("`{name}` gives no answers: it must be an HTTP egress with `answers: true`"));
         }
-        let question = Question::for_egress(question.value.bytes()).map_err(|error| error.to_string())?;
-        let needed =
-            if question.request.has_parameters() { DataFeature::Parameters } else { DataFeature::Questions };
-        if !self.features.has(needed) {
-            return Err(OLDER_BOARD.to_owned());
-        }
+        Question::for_egress(question.value.bytes()).map_err(|error| error.to_string())?;
         Ok(())
     }
 

@@ -79,8 +79,6 @@ pub(super) struct Bench {
     pub(super) is_log_full: bool,
     /// Whether the next start is that of a cluster's new leader.
     pub(super) is_shared: bool,
-    /// What the cluster understands at the next start.
-    pub(super) features: DataFeatures,
     /// The board's `epoch_late_ms` at the next start.
     pub(super) late: embassy_time::Duration,
     pub(super) requests: u64,
@@ -150,7 +148,6 @@ impl Bench {
             committed: Epoch(0),
             is_log_full: false,
             is_shared: false,
-            features: DataFeatures::ALL,
             late: embassy_time::Duration::MIN,
             requests: 0,
             calls: Vec::new(),
@@ -275,7 +272,7 @@ impl Bench {
                         ids: 0,
                         sessions,
                         is_log_full,
-                        features: self.features,
+                        features: DataFeatures::ALL,
                         late: self.late,
                     },
                 )

@@ -1,7 +1,5 @@
 //! Results and questions that fill named placeholders.
 
-use fogfun_core::support::{DataFeature, DataFeatures};
-
 use super::*;
 
 const NAMED: &str =
@@ -82,17 +80,6 @@ fn a_question_follows_a_redirect_that_keeps_its_query() {
     for query in ["zone=Europe%2FBerlin", "folder=/photos", "auth=7"] {
         assert!(follows(query, "") && !follows(query, "&next=/a"), "{query}");
     }
-}
-
-#[test]
-fn q9_beside_a_board_without_parameters_none_is_stored_for_the_egress() {
-    let mut rig = rig();
-    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Parameters));
-    assert_eq!(rig.commit(&[("a", "token"), ("b", "plain token")]), []);
-    assert!(rig.heard("a")[0].starts_with("token rejected: a board of the cluster runs an older FogFun"));
-    assert!(rig.dead_letters()[0].contains("an older FogFun"));
-    rig.bench.tell_features(0, DataFeatures::ALL);
-    assert_eq!(rig.retry_dead_letters().len(), 1);
 }
 
 #[test]

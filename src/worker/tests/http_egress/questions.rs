@@ -4,7 +4,6 @@
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::{Answer, Context, FunctionError, Handlers, PersistedValue};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, HttpRequest, TypedValue};
@@ -312,19 +311,6 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
     let heard = rig.heard("a");
     let tickets: BTreeSet<_> = heard.iter().map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!((heard.len(), tickets.len(), rig.dead_letters().len()), (400, 400, 0));
-}
-
-#[test]
-fn q9_beside_an_older_board_a_question_is_rejected_and_not_stored() {
-    let mut rig = rig();
-    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Questions));
-    rig.send(&[("a", "1")]);
-    let frame = rig.bench.commit();
-    assert_eq!((keys_of_kind(&frame, "outbox").0, rig.requests()), (vec![], vec![]), "{frame:?}");
-    assert!(rig.heard("a")[0].starts_with("1 rejected: a board of the cluster runs an older FogFun"));
-    rig.bench.tell_features(0, DataFeatures::before(DataFeature::Parameters));
-    rig.send(&[("a", "2")]);
-    assert_eq!(keys_of_kind(&rig.bench.commit(), "outbox").0.len(), 1);
 }
 
 #[test]
