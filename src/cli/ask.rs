@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use fogfun_core::admin::sentences::{is_invalid_request, is_unknown_request};
+use fogfun_core::admin::sentences::is_unknown_request;
 use fogfun_core::admin::{AdminReply, AdminRequest, Status};
 use fogfun_disk::base::under_way;
 use fogfun_host::node::start;
@@ -123,15 +123,11 @@ pub(super) fn part(
 ) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, request)?;
     lacks.is_degraded |= source == ReplySource::AtRest { is_degraded: true };
-    decode_reply(&line, request, lacks)
+    decode_reply(&line, lacks)
 }
 
 /// Decodes a reply, and notes in `lacks` what it leaves out. An error of the node becomes a failure.
-pub(super) fn decode_reply(
-    line: &str,
-    request: &AdminRequest,
-    lacks: &mut ReplyCaveats,
-) -> Result<AdminReply, Failure> {
+pub(super) fn decode_reply(line: &str, lacks: &mut ReplyCaveats) -> Result<AdminReply, Failure> {
     if lacks.groups.commit_failure.is_none() {
         lacks.groups.commit_failure = admin::commit_failure(line);
         if let Some(warning) = lacks.groups.commit_warning() {
@@ -139,21 +135,15 @@ pub(super) fn decode_reply(
         }
     }
     match AdminReply::decode(line.as_bytes()).map(|reply| lacks.groups.take(reply)) {
-        Ok(Some(AdminReply::Error { text })) => Err(refusal(request, text)),
+        Ok(Some(AdminReply::Error { text })) => Err(refusal(text)),
         Ok(Some(reply)) => Ok(reply),
         Ok(None) => Err(Failure(Exit::Degraded, lacks.groups.text().unwrap_or_default())),
         Err(error) => Err(Failure(Exit::Failed, format!("cannot read the node's reply: {error}"))),
     }
 }
 
-/// Explains a node's error. A node from before the journal rejects requests about the journal as invalid.
-pub(super) fn refusal(request: &AdminRequest, text: String) -> Failure {
-    if request.is_of_journal() && is_invalid_request(&text) {
-        return "the running node is an older version, which has no journal of function calls: update and \
-                restart it"
-            .to_owned()
-            .into();
-    }
+/// Explains a node's error.
+pub(super) fn refusal(text: String) -> Failure {
     if is_unknown_request(&text) {
         return "the running node is an older version without this command: update and restart it"
             .to_owned()
@@ -166,7 +156,7 @@ pub(super) fn refusal(request: &AdminRequest, text: String) -> Failure {
 pub(super) fn journal_job(data: &Path, request: &AdminRequest) -> Result<bool, Failure> {
     let line = running(data, request)?.unwrap_or_default();
     match AdminReply::decode(line.as_bytes()) {
-        Ok(AdminReply::Error { text }) if is_invalid_request(&text) => Err(refusal(request, text)),
+        Ok(AdminReply::Error { text }) if is_unknown_request(&text) => Err(refusal(text)),
         reply => Ok(matches!(reply, Ok(AdminReply::Done { .. }))),
     }
 }
@@ -187,17 +177,6 @@ pub(super) fn unless_degraded(lacks: &ReplyCaveats) -> Result<Exit, Failure> {
 
 pub(super) fn unexpected() -> Failure {
     Failure(Exit::Failed, "the node's reply does not match the request".to_owned())
-}
-
-/// Encodes a reply as JSON. A list of dead letters also gets the field `more`, which says whether another
-/// page follows, because released versions print that field.
-pub(super) fn list(reply: &AdminReply) -> String {
-    let mut line = admin::to_line(reply);
-    if let AdminReply::DeadLetters { next, .. } = reply {
-        line.truncate(line.len() - "}".len());
-        line.push_str(&format!(r#","more":{}}}"#, next.is_some()));
-    }
-    line
 }
 
 /// Returns the count of an [`AdminReply::Done`].

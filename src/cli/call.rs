@@ -114,7 +114,7 @@ fn check_node(Call { function_type, data, .. }: &Call) -> Result<(), Failure> {
     let Some(line) = ask::running(data, &read)? else {
         return Err(OperatorCallOutcome::NotDelivered("the node is stopped".to_owned()).to_string().into());
     };
-    ask::decode_reply(&line, &read, &mut ask::ReplyCaveats::default()).map(drop)
+    ask::decode_reply(&line, &mut ask::ReplyCaveats::default()).map(drop)
 }
 
 /// Calls the objects in the order of their ids. One that fails does not stop the others.

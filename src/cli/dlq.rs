@@ -13,6 +13,7 @@ use fogfun_core::admin::{
     AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, LETTER_BATCH_PAUSE, Status,
 };
 use fogfun_core::state::key::CONNECTOR_TYPE;
+use fogfun_host::operator::admin;
 
 use super::arguments::{DlqAdd, DlqCommand, DlqDrop, DlqList, DlqRetry, DlqShow};
 use super::data::with_data;
@@ -34,7 +35,7 @@ fn list_letters(list: DlqList) -> Result<Exit, Failure> {
     let mut lacks = ask::ReplyCaveats::default();
     let (letters, next) = listed(ask::part(&list.data, &request, &mut lacks)?)?;
     if list.json {
-        print(&ask::list(&AdminReply::DeadLetters { letters, next }));
+        print(&admin::to_line(&AdminReply::DeadLetters { letters, next }));
         return ask::whole(&lacks, Exit::Done);
     }
     let rows: Vec<Vec<String>> = letters.iter().map(row).collect();
@@ -56,7 +57,7 @@ fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
     };
 
     if show.json {
-        print(&ask::list(&AdminReply::DeadLetters { letters, next }));
+        print(&admin::to_line(&AdminReply::DeadLetters { letters, next }));
         return ask::unless_degraded(&lacks);
     }
 
@@ -90,7 +91,7 @@ fn retry_letters(retry: DlqRetry) -> Result<Exit, Failure> {
     if sent > 0 || refusal.is_none() {
         print(&format!("sent again: {sent}"));
     }
-    refusal.map_or(Ok(Exit::Done), |text| Err(ask::refusal(&AdminRequest::DeadLetterRetry { letters }, text)))
+    refusal.map_or(Ok(Exit::Done), |text| Err(ask::refusal(text)))
 }
 
 fn drop_letters(drop: DlqDrop) -> Result<Exit, Failure> {

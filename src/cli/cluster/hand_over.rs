@@ -24,7 +24,7 @@ pub(super) fn run(ClusterHandOver { name, data }: &ClusterHandOver) -> Result<()
     if let Ok(Some(line)) = ask::running(data, &request)
         && let Ok(AdminReply::Error { text }) = AdminReply::decode(line.as_bytes())
     {
-        return Err(ask::refusal(&request, text));
+        return Err(ask::refusal(text));
     }
     let begin = Instant::now();
     while !is_active(name, data).unwrap_or(false) {

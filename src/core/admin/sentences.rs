@@ -117,11 +117,6 @@ pub fn invalid_request(error: &LineError) -> String {
     format!("invalid request: {error}")
 }
 
-/// Whether a node's error says that it could not decode the request.
-pub fn is_invalid_request(error: &str) -> bool {
-    error.starts_with("invalid request")
-}
-
 /// Whether a node's error says that its version does not know this kind of request.
 pub fn is_unknown_request(error: &str) -> bool {
     error.starts_with("invalid request: unknown variant")
@@ -225,12 +220,12 @@ mod tests {
         let status = serde_json::to_string(&AdminRequest::Status).unwrap();
 
         let unknown = error(&status.replace("status", "newer"));
-        assert!(is_invalid_request(&unknown) && is_unknown_request(&unknown), "{unknown}");
+        assert!(is_unknown_request(&unknown), "{unknown}");
 
         let malformed = error(&status.replace('}', r#","newer":1}"#));
         assert_eq!(malformed, "invalid request: unknown field `newer`");
-        assert!(is_invalid_request(&malformed) && !is_unknown_request(&malformed));
+        assert!(!is_unknown_request(&malformed));
 
-        assert!(!is_invalid_request("the node is stopping"));
+        assert!(!is_unknown_request("the node is stopping"));
     }
 }

@@ -281,7 +281,7 @@ def _times(elapsed_us: list[int]) -> bytes:
 
 
 def _notes(typename: str, skipped: list[tuple[int, Skipped]], handled: int) -> bytes:
-    """Encodes the skipped messages and the unused attributes. A node reads them only if their count is above 0."""
+    """Encodes the skipped messages and the unused attributes. A node needs the count to read them."""
     skipped = [skip for skip in skipped if skip[0] < handled]
     parts = [b"\xc8\x3e" + varint(len(skipped))] if skipped else []
     positions: dict[tuple[str, str, bool], list[bytes]] = {}
