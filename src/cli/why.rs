@@ -108,10 +108,7 @@ pub(super) fn query(arguments: &Why) -> Result<CallQuery, Failure> {
 
 fn truncate(history: &mut IdCalls, calls_max: usize) {
     if let Some(left_out) = history.calls.get(calls_max) {
-        history.gaps.retain(|gap| match gap.newer_calls {
-            Some(newer_calls) => newer_calls <= calls_max as u64,
-            None => Some(gap.until_unix_ms) > left_out.unix_ms,
-        });
+        history.gaps.retain(|gap| gap.newer_calls <= calls_max as u64);
         history.expired.retain(|expiry| expiry.at_ms > left_out.at_ms);
         history.has_more = true;
     }

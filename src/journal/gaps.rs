@@ -70,6 +70,6 @@ impl GapCollector {
 }
 
 fn entry(from_unix_ms: u64, until_unix_ms: u64, cause: &str, newer_calls: usize) -> GapEntry {
-    let newer_calls = Some(newer_calls as u64);
+    let newer_calls = newer_calls as u64;
     GapEntry { from_unix_ms, until_unix_ms, cause: cause.to_owned(), newer_calls, is_clock_step: false }
 }

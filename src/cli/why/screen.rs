@@ -33,11 +33,7 @@ impl EntryFormatter {
         let mut gaps = history.gaps.iter().rev().peekable();
         let mut expired = history.expired.iter().rev().peekable();
         for (position, call) in history.calls.iter().enumerate().rev() {
-            let is_earlier = |gap: &&GapEntry| match gap.newer_calls {
-                Some(newer_calls) => newer_calls > position as u64,
-                None => Some(gap.from_unix_ms) < call.unix_ms,
-            };
-            while let Some(gap) = gaps.next_if(is_earlier) {
+            while let Some(gap) = gaps.next_if(|gap| gap.newer_calls > position as u64) {
                 lines.push(self.gap(gap));
             }
             while let Some(expiry) = expired.next_if(|expiry| expiry.at_ms <= call.at_ms) {
@@ -407,7 +403,7 @@ mod tests {
             from_unix_ms: 9_000,
             until_unix_ms: 9_000,
             cause,
-            newer_calls: Some(1),
+            newer_calls: 1,
             is_clock_step: false,
         };
         let expiry = ExpiryEntry {

@@ -146,8 +146,8 @@ pub struct GapEntry {
     pub from_unix_ms: u64,
     pub until_unix_ms: u64,
     pub cause: String,
-    /// How many of the reply's calls are newer than the gap. `None` from a node of an earlier version.
-    pub newer_calls: Option<u64>,
+    /// How many of the reply's calls are newer than the gap.
+    pub newer_calls: u64,
     /// Whether the gap is only a step of the wall clock, forwards or backwards. No call is missing then.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_clock_step: bool,

@@ -97,7 +97,7 @@ fn a_boot_with_a_clock_behind_hides_no_call_whether_it_is_corrected_or_not() {
         assert_eq!(board.covered(since, None), [expected.clone(), expected]);
         let marks: Vec<_> =
             board.why(since, None).gaps.iter().map(|it| (it.is_clock_step, it.newer_calls)).collect();
-        assert_eq!(marks, [(true, Some(1)), (true, Some(4)), (false, Some(4))][usize::from(!is_corrected)..]);
+        assert_eq!(marks, [(true, 1), (true, 4), (false, 4)][usize::from(!is_corrected)..]);
     }
 }
 
