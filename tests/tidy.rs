@@ -239,6 +239,28 @@ fn links_in_the_documents_lead_somewhere() {
     assert!(wrong.is_empty(), "dead links:\n{}", wrong.join("\n"));
 }
 
+/// The manual describes the present. The changelog has the steps for an upgrade, and the formats say which
+/// versions have stored what.
+#[test]
+fn the_manual_names_no_earlier_version() {
+    let changelog = read(&root().join("CHANGELOG.md"));
+    let headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    let earlier: Vec<&str> = headings.flat_map(numbers_in).skip(1).collect();
+    assert!(earlier.contains(&"0.1.0"), "the changelog's versions were not found");
+
+    let mut wrong = Vec::new();
+    let in_root = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "boards/README.md"];
+    let pages = files_under(&root().join("docs"), "md").chain(in_root.map(|name| root().join(name)));
+    for path in pages.filter(|path| !path.starts_with(root().join("docs/internals/formats"))) {
+        for line in prose_of(&read(&path)) {
+            if numbers_in(line).any(|number| earlier.contains(&number)) {
+                wrong.push(format!("{}: {line}", path.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "delete these, or move them to CHANGELOG.md:\n{}", wrong.join("\n"));
+}
+
 /// Comments and messages name a page by its path from the root.
 #[test]
 fn pages_that_the_sources_name_exist() {
@@ -265,8 +287,13 @@ fn leads_somewhere(from: &Path, link: &str) -> bool {
 
 /// The anchors of a page's headings. A `#` in a block of code begins no heading.
 fn anchors_in(page: &str) -> impl Iterator<Item = String> {
-    let prose = page.split("\n```").step_by(2).flat_map(str::lines);
-    prose.filter(|line| line.starts_with('#')).map(|line| anchor_of(line.trim_start_matches('#').trim()))
+    let headings = prose_of(page).filter(|line| line.starts_with('#'));
+    headings.map(|line| anchor_of(line.trim_start_matches('#').trim()))
+}
+
+/// The lines of a page that are outside its blocks of code.
+fn prose_of(page: &str) -> impl Iterator<Item = &str> {
+    page.split("\n```").step_by(2).flat_map(str::lines)
 }
 
 /// The anchor that GitHub gives a heading.

@@ -79,7 +79,7 @@ explain! {
             "A board cannot write, so its copy of the state falls behind.";
         ListenerSlow =>
             "More than 1 % of the commits take over a second, so devices may repeat records. With a \
-             `messageId` (`message_id` in Rust), the node recognises such duplicates.";
+             `messageId` (`message_id` in Python and Rust), the node recognises such duplicates.";
         RetainedUnwritten =>
             "Storage was too slow to retain a value, and the topic's older value was removed.";
         BacklogUnread,
