@@ -1,4 +1,4 @@
-//! Finds the texts of a device's JSON in which the node has replaced bytes that are not UTF-8.
+//! Finds the texts of a record's or an answer's JSON in which the node has replaced bytes that are not UTF-8.
 //!
 //! Only a value whose type is a text counts. So a `°` in Latin-1 costs no reading if the method takes other
 //! keys, or an untyped `Value`.
@@ -40,6 +40,6 @@ pub(crate) fn garbled_text<'a>(json: &'a Value, shape: &Shape, structs: &Structs
     }
 }
 
-fn is_garbled(text: &str) -> bool {
+pub(crate) fn is_garbled(text: &str) -> bool {
     text.contains(char::REPLACEMENT_CHARACTER)
 }

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
+use crate::garbled::{garbled_text, is_garbled};
 use crate::lenient::JsonNormaliser;
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, ShapeTracer};
@@ -151,6 +152,12 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
             }
         }
         if answer.failure.is_none()
+            && let Some(reason) = why_garbled::<T>(&answer)
+        {
+            context.note_unread(answer.egress.as_deref().unwrap_or_default(), &reason);
+            answer = answer.unknown(&reason);
+        }
+        if answer.failure.is_none()
             && let Some(value) = read_body(&answer, context)
         {
             return Ok(Ok(value));
@@ -179,6 +186,16 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
         (0..answers.len()).map(|_| Answer::<T>::read(answers, context)).collect()
     }
+}
+
+/// Returns the reason of a failure if `T` would take a text with a replaced character from a service's JSON.
+fn why_garbled<T: DeserializeOwned>(answer: &RawAnswer) -> Option<String> {
+    let body = answer.body.as_deref().filter(|body| is_garbled(body))?;
+    let json = serde_json::from_str(body).ok()?;
+    let mut tracer = ShapeTracer::default();
+    let shape = tracer.shape_of::<T>();
+    let text = garbled_text(&json, &shape, &tracer.structs)?;
+    Some(format!("`{text:.80}` is not UTF-8: ask for `Vec<u8>`, and decode the bytes"))
 }
 
 /// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text,

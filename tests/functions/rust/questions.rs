@@ -329,6 +329,8 @@ fn a_body_need_not_be_json_for_the_unit_type_for_bytes_and_for_a_bool() -> Resul
 #[derive(serde::Deserialize)]
 struct Relay {
     is_on: bool,
+    #[expect(dead_code, reason = "only its decoding is tested")]
+    name: Option<String>,
 }
 
 #[derive(Default, State)]
@@ -374,6 +376,20 @@ fn nan_or_infinity_in_an_answer_reaches_the_continuation_as_a_failure() {
     harness.publish("poll/a", "").unwrap();
     let result = serde_json::to_string(&f64::NAN).unwrap();
     assert_eq!(harness.answer("home/volts", &result).unwrap().published, [("log/a", failed); 2]);
+}
+
+#[test]
+fn a_replaced_character_fails_an_answer_only_if_its_type_takes_that_text() -> Result {
+    let mut harness = super::harness::<Poller>();
+    harness.send(Poller::of("a").look())?;
+    let ignored = harness.answer("home/relay", "{\"is_on\": true, \"unit\": \"\u{fffd}C\"}")?;
+    assert_eq!(ignored.published, [("log/a", "true")]);
+
+    harness.send(Poller::of("a").look())?;
+    let taken = harness.answer("home/relay", "{\"is_on\": true, \"name\": \"K\u{fffd}che\"}");
+    let reason = taken.unwrap_err().to_string();
+    assert!(reason.contains("`K\u{fffd}che` is not UTF-8"), "{reason}");
+    Ok(())
 }
 
 #[test]

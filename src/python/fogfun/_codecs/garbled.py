@@ -1,4 +1,4 @@
-"""Finds the texts of a device's JSON in which the node has replaced bytes that are not UTF-8.
+"""Finds the texts of a record's or an answer's JSON in which the node has replaced bytes that are not UTF-8.
 
 Only a value that is annotated as a text counts. So a `°` in Latin-1 costs no reading if the method takes
 other keys, or an untyped `dict`.
@@ -22,7 +22,9 @@ class Garbled(Exception):
     """A text has a replaced character. It is not a `Mismatch`, after which a union would try other types."""
 
     def __init__(self, value: Any) -> None:
-        super().__init__(f"{value!r:.80} is not UTF-8: let the device send UTF-8")
+        # The node leaves the replacement character out of a reason.
+        self.shown = f"{value!r:.80}".replace(_REPLACEMENT, "?")
+        super().__init__(f"{self.shown} is not UTF-8: let the device send UTF-8")
 
 
 def has_replacement(payload: ValueParts) -> bool:
@@ -38,6 +40,18 @@ class TextCheckingCodecs(OutsideCodecs):
 
     def _of_model(self, model: ModelType) -> Codec:
         return _checking(super()._of_model(model))
+
+
+def checking_answers(codec: Codec, checker: Codec) -> Codec:
+    """Lets `codec` refuse a garbled answer. `checker` is the same type's codec from `TextCheckingCodecs`."""
+
+    def load(plain: Any) -> Any:
+        try:
+            return checker.load(plain)
+        except Garbled as garbled:
+            raise ValueError(f"{garbled.shown} is not UTF-8: ask for `bytes`, and decode them") from None
+
+    return codec._replace(load=load)
 
 
 def _checking(codec: Codec) -> Codec:

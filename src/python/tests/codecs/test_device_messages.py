@@ -64,7 +64,7 @@ class Reading(unittest.TestCase):
             "*, value: Annotated[List[str], Key('all')]",
             "value: Dust",
         ]:
-            with self.subTest(parameter), self.assertRaisesRegex(Reject, "\ufffd.* is not UTF-8: let the"):
+            with self.subTest(parameter), self.assertRaisesRegex(Reject, r"\?.* is not UTF-8: let the"):
                 harness_with(parameter).publish("in/x/hall", payload)
 
     def test_bytes_are_base64_where_a_key_says_so(self) -> None:

@@ -175,6 +175,16 @@ class OfServices(unittest.TestCase):
     def test_a_body_that_is_no_text_fails_and_is_shown_as_far_as_possible(self) -> None:
         self.assertRegex(self.paid(b"ok\xff"), "not UTF-8.*rejected=False, status=200, body='ok\ufffd'")
 
+    def test_json_that_is_not_utf_8_fails_only_if_the_type_takes_that_text(self) -> None:
+        def paid(hint: str, body: bytes) -> str:
+            return self.paid(body, ("answer=str", f"answer={hint!r}"), ("answer: str", f"answer: {hint}"))
+
+        refused = r"Failed.*'K\?che' is not UTF-8: ask for `bytes`.*rejected=False, status=200"
+        self.assertRegex(paid("list[str]", b'["K\xfcche"]'), refused)
+        self.assertRegex(paid("dict[str, int]", b'{"K\xfcche": 1}'), refused)
+        self.assertEqual(paid("dict", b'{"unit": "\xb0C"}'), "{'unit': '\ufffdC'}")
+        self.assertEqual(paid("str", "its own \ufffd".encode()), "'its own \ufffd'")
+
     def test_bytes_and_texts_arrive_as_they_are_and_an_empty_body_is_none(self) -> None:
         for hint, body, expected in [
             ("bytes", b"\xff", b"\xff"),
