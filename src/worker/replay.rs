@@ -298,7 +298,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             self.sandbox.set_time(now_ms, *unix_us);
             let converted = self.shell.convert(&call.address, message);
             match converted.unwrap_or_else(|| Ok(message.clone())) {
-                Ok(message) => self.deliver_in_turn(now_ms, call, message),
+                Ok(message) => self.deliver_in_turn(now_ms, call, message)?,
                 Err((refusal, reason)) => {
                     let refused = RecordedCall::refused(
                         call.address.clone(),
@@ -335,7 +335,12 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
     }
 
     /// Delivers the new code's counterpart of a recorded message to the worker.
-    fn deliver_in_turn(&mut self, now_ms: u64, call: &RecordedCall, message: Envelope) {
+    fn deliver_in_turn(
+        &mut self,
+        now_ms: u64,
+        call: &RecordedCall,
+        message: Envelope,
+    ) -> Result<(), ReplayError> {
         if let Some(sender) = &message.caller {
             if !call.is_timer
                 && let Some(turn) = self.routes.take_turn(sender, &call.address, &message.value)
@@ -344,20 +349,25 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
                 if let Some(new) = turn.new {
                     self.sandbox.deliver(&call.address, new);
                 }
-                return;
+                return Ok(());
             }
             if self.past.states.contains_key(sender) {
                 self.load(sender);
                 if let Some(timer) = self.past.take_timer(now_ms, call, sender, &message.value) {
                     self.cause_ms = timer.due_ms;
-                    return self.fire_counterpart(&timer, &message);
+                    self.fire_counterpart(&timer, &message);
+                    return Ok(());
                 }
             }
         }
+
         self.report.inputs += 1;
-        if let Some(message) = self.questions.translate(&call.address, message) {
-            self.sandbox.deliver(&call.address, message);
+        let Some((target, message)) = self.questions.translate(&call.address, message) else { return Ok(()) };
+        self.sandbox.deliver(&target, message);
+        if target != call.address {
+            self.run_out_of_turn(None, &target)?;
         }
+        Ok(())
     }
 
     /// `fired` is the message that the recorded timer has become.

@@ -4,13 +4,14 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
-use super::stage::{FRAMES, Stage, python};
+use super::stage::{FRAMES, Stage, path_with_python, python};
 use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, WAIT_MAX};
 use crate::support::{boards, ingress, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const PLUG: &str = include_str!("programs/plug.py");
+const BILLS: &str = include_str!("classes/bills.py");
 const METER: &str = include_str!("programs/meter.py");
 
 fn stage() -> Option<Stage> {
@@ -24,6 +25,7 @@ fn replay(stage: &Stage, arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(FOGFUN);
     command.current_dir(stage.node.module_path().parent().unwrap());
     command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python")).envs([FRAMES]);
+    command.env("PATH", path_with_python().unwrap());
     let output = command.arg("replay").args(arguments).arg("--data").arg(stage.node.data()).output().unwrap();
     (output.status.code(), String::from_utf8([output.stderr, output.stdout].concat()).unwrap())
 }
@@ -59,6 +61,27 @@ fn a_night_is_explained_replayed_and_kept_as_a_test() {
 
     stage.says(&["why", "--erase"]);
     assert!(stage.says(&["why", "home/meter", "x"]).starts_with("No calls"));
+}
+
+#[test]
+fn a_question_that_has_moved_to_another_class_gets_its_recorded_answer() {
+    let Some(mut stage) = Stage::with_app(BILLS) else { return };
+    stage.start(&[]);
+    for (id, kwh) in [("a", "1"), ("b", "2"), ("a", "3")] {
+        stage.send(&format!("charger/{id}/stop"), kwh);
+    }
+    wait_until("all are billed", WAIT_MAX, || stage.read("bills").lines().count() == 3);
+    stage.node.stop();
+
+    let split = BILLS.replace("self.bill(kwh)", "Ledger.of(self.id).bill(kwh)");
+    stage.node.write_file("app.py", &split);
+    assert_replay(&stage, &[], 0, "6 results are the same, and none differs");
+    stage.node.write_file("app.py", &split.replace("{kwh} kWh", "{min(kwh, 2)} kWh"));
+    assert_replay(&stage, &[], 1, "5 results are the same, and 2 differ");
+
+    // The answer may depend on the id, so another id does not get it.
+    stage.node.write_file("app.py", &split.replace("of(self.id)", "of('all')"));
+    assert_replay(&stage, &[], 1, "0 results are the same");
 }
 
 #[test]

@@ -26,6 +26,11 @@ pub(super) fn python() -> Option<PathBuf> {
     is_there("the python SDK", python_sdk())
 }
 
+/// A `PATH` in which `python3` has the SDK.
+pub(super) fn path_with_python() -> Option<String> {
+    Some(format!("{}:{}", python()?.parent()?.display(), std::env::var("PATH").unwrap()))
+}
+
 impl Stage {
     /// `endpoint` has the keys of the endpoint besides `functions`.
     pub(super) fn new(endpoint: &str) -> Self {
@@ -46,7 +51,7 @@ impl Stage {
 
     /// `code` is the `app.py` of an application named `home`.
     pub(super) fn with_app(code: &str) -> Option<Self> {
-        let path = format!("PATH={}:{}", python()?.parent()?.display(), std::env::var("PATH").unwrap());
+        let path = format!("PATH={}", path_with_python()?);
         let port = free_port();
         let module = format!(
             "kind: fogfun.python.v1/app\nspec: {{file: app.py}}\n---\n\

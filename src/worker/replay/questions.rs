@@ -3,6 +3,9 @@
 //! A new question is the *counterpart* of a recorded question with the same asker, egress and value, whatever
 //! their tickets are. It gets the recorded question's answer, at the recorded time. A new question without a
 //! counterpart times out, and a recorded answer without a counterpart is skipped.
+//!
+//! After a class is split, another function type may ask in place of the recorded one. So before an answer is
+//! skipped, it goes to an equal question of the same id, if that has no counterpart either.
 
 use fogfun_core::journal::{RecordedCall, RecordedEffect};
 use fogfun_core::state::value::Envelope;
@@ -65,18 +68,40 @@ impl QuestionMatcher {
         &mut self.0[position]
     }
 
-    /// Returns what the new code gets for a recorded message. Only an egress's answer to a replayed question
-    /// changes: it gets the new question's ticket, or is dropped.
-    pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<Envelope> {
-        let Some(answer) = RawAnswer::from_value(&message.value) else { return Some(message) };
+    /// Returns what the new code gets for a recorded message, and at which address. Only an egress's answer
+    /// to a replayed question changes: it gets the new question's ticket and asker, or is dropped.
+    pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<(Address, Envelope)> {
+        let Some(answer) = RawAnswer::from_value(&message.value) else {
+            return Some((asker.clone(), message));
+        };
         let is_answered = |pair: &QuestionPair| {
             pair.asker == *asker
                 && message.caller.as_ref() == Some(&pair.egress)
                 && pair.recorded_ticket.as_ref() == Some(&answer.ticket)
         };
-        let Some(position) = self.0.iter().position(is_answered) else { return Some(message) };
-        let (new, _) = self.0.remove(position).new?;
-        Some(Envelope { value: RawAnswer { ticket: new.ticket, ..answer }.to_value(), ..message })
+        let Some(position) = self.0.iter().position(is_answered) else {
+            return Some((asker.clone(), message));
+        };
+
+        let mut pair = self.0.remove(position);
+        if pair.new.is_none() {
+            pair = self.take_moved(&pair)?;
+        }
+        let (new, _) = pair.new?;
+        let value = RawAnswer { ticket: new.ticket, ..answer }.to_value();
+        Some((pair.asker, Envelope { value, ..message }))
+    }
+
+    /// Removes the oldest new question that another function type has asked in place of `recorded`.
+    fn take_moved(&mut self, recorded: &QuestionPair) -> Option<QuestionPair> {
+        let is_moved = |pair: &QuestionPair| {
+            pair.recorded_ticket.is_none()
+                && pair.asker.id() == recorded.asker.id()
+                && pair.egress == recorded.egress
+                && pair.text == recorded.text
+        };
+        let position = self.0.iter().position(is_moved)?;
+        Some(self.0.remove(position))
     }
 
     /// The earliest timeout among the new code's questions that have no recorded counterpart.
