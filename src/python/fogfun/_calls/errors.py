@@ -5,11 +5,16 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from types import FrameType
 from typing import Any, Iterable
 
 FAILED_TICK = "_fogfun_schedule"
 """The attribute of a function's exception that has a note for its summary, if the message was a tick."""
+OF_ASKED_FUNCTION = "_fogfun_asked"
+"""The attribute that marks an exception of an asked function, whose summary then quotes no code.
+
+That summary becomes the reason of a `Failed`, which the asker may publish. A line that connects to a database
+often has the password.
+"""
 
 _CAUSE_CHARACTERS_MAX = 400
 PACKAGE_FOLDERS = {"site-packages", "dist-packages"}
@@ -100,9 +105,9 @@ def refusal_from(error: BaseException) -> Reject:
     return EarlierReject(explain(error)[0].encode(errors="backslashreplace").decode())
 
 
-def place_of_frame(frame: FrameType | None) -> str:
-    """Names the innermost line of the user's own code in the stack of another thread."""
-    return _place(_without_machinery(traceback.extract_stack(frame))) if frame else ""
+def place_in_stack(stack: Iterable[traceback.FrameSummary], *, quotes_code: bool) -> str:
+    """Names the innermost line of the user's own code in the stack of a call that still runs."""
+    return _place(_without_machinery(stack), quotes_code=quotes_code)
 
 
 def explain(error: BaseException) -> tuple[str, str]:
@@ -114,8 +119,9 @@ def explain(error: BaseException) -> tuple[str, str]:
     if len(summary) > _CAUSE_CHARACTERS_MAX:
         summary = summary[:_CAUSE_CHARACTERS_MAX] + "…"
     summary += vars(error).get(FAILED_TICK, "")
+    summary += _place(frames, quotes_code=OF_ASKED_FUNCTION not in vars(error))
     listed = "".join(traceback.format_list(frames))
-    return summary + _place(frames), f"Traceback (most recent call last):\n{listed}{whole}"
+    return summary, f"Traceback (most recent call last):\n{listed}{whole}"
 
 
 def _is_new(error: BaseException, stack: Iterable[tuple[Any, int]]) -> bool:
@@ -132,7 +138,7 @@ def _without_machinery(frames: Iterable[traceback.FrameSummary]) -> list[traceba
     return [frame for frame in frames if not any(_is_beside(frame.filename, file) for file in files)]
 
 
-def _place(frames: list[traceback.FrameSummary]) -> str:
+def _place(frames: list[traceback.FrameSummary], *, quotes_code: bool = True) -> str:
     """Names the innermost line of the user's own code."""
     own = [frame for frame in frames if is_of_user(frame.filename)]
     if not own:
@@ -142,7 +148,8 @@ def _place(frames: list[traceback.FrameSummary]) -> str:
     if not own:
         return ""
     frame = own[-1]
-    return f" ({os.path.basename(frame.filename)}, line {frame.lineno}, in {frame.name}: {frame.line})"
+    code = f": {frame.line}" if quotes_code else ""
+    return f" ({os.path.basename(frame.filename)}, line {frame.lineno}, in {frame.name}{code})"
 
 
 def is_of_user(path: str) -> bool:

@@ -14,7 +14,7 @@ import threading
 from typing import Any, get_origin
 
 from .._calls.context import CallContext
-from .._calls.errors import Reject
+from .._calls.errors import OF_ASKED_FUNCTION, Reject
 from .._codecs.codec import Codec, convert
 from .._codecs.hints import evaluate, signature
 from .._values.json import read_json
@@ -107,6 +107,9 @@ class Answerer:
             return _verdict(_REFUSED, str(error) or "the function has rejected the question")
         except self._receiver.refused as error:
             return _verdict(_REFUSED, f"{type(error).__name__}: {error}")
+        except BaseException as error:
+            vars(error)[OF_ASKED_FUNCTION] = True
+            raise
         finally:
             with self._lock:
                 self._idle.append(self._running.pop(asker))

@@ -9,12 +9,13 @@ from __future__ import annotations
 import inspect
 import sys
 import threading
+import traceback
 from dataclasses import dataclass
 from queue import SimpleQueue
 from typing import Any, Callable, Generic, Mapping, TypeVar
 
 from .._calls.context import CallContext
-from .._calls.errors import Reject, place_of_frame, refusal_from
+from .._calls.errors import Reject, place_in_stack, refusal_from
 from .._codecs.codec import Codec, convert
 from .._codecs.unused import UNUSED, UnusedAttributes
 from .._serving import forks, stop
@@ -170,6 +171,8 @@ class CallThread:
         # `None` ends the thread.
         self._arguments: SimpleQueue[Delivery[Any] | list[Delivery[Any]] | None] = SimpleQueue()
         self._outcomes: SimpleQueue[tuple[Any, BaseException | None]] = SimpleQueue()
+        # What the running call of an `async` function has returned. Its code runs on the shared loop.
+        self._awaited: object = None
         # A daemon, so that a hung function does not keep the program from ending.
         self._thread = threading.Thread(target=self._work, name=receiver.name, daemon=True)
 
@@ -186,8 +189,11 @@ class CallThread:
         return returned
 
     def place(self) -> str:
-        """Names the line of the user's code that the thread is running."""
-        return place_of_frame(sys._current_frames().get(self._thread.ident or 0))
+        """Names the line of the user's code that the call has reached. An asker gets none of its text."""
+        stack = _stack_of_coroutine(self._awaited)
+        if not stack and (frame := sys._current_frames().get(self._thread.ident or 0)):
+            stack = traceback.extract_stack(frame)
+        return place_in_stack(stack, quotes_code=self._receiver.answer is None)
 
     def _work(self) -> None:
         for argument in iter(self._arguments.get, None):
@@ -202,9 +208,21 @@ class CallThread:
             while inspect.isawaitable(returned):
                 from .._serving.loop import wait_on_loop
 
+                self._awaited = returned
                 returned = wait_on_loop(returned)
             if inspect.isgenerator(returned) or inspect.isasyncgen(returned):
                 raise TypeError(f"`{self._receiver.name}` has returned a generator, whose code has not run")
         except BaseException as error:
             return None, error
+        finally:
+            self._awaited = None
         return returned, None
+
+
+def _stack_of_coroutine(coroutine: Any) -> traceback.StackSummary:
+    """Returns the frames of the coroutine and of those that it awaits, the outermost first."""
+    lines = []
+    while frame := getattr(coroutine, "cr_frame", None):
+        lines.append((frame, frame.f_lineno))
+        coroutine = coroutine.cr_await
+    return traceback.StackSummary.extract(iter(lines))

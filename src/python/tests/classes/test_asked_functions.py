@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import threading
 import unittest
@@ -12,6 +13,7 @@ from typing import Any
 
 from fogfun import Failed, Reject
 from fogfun._application.wiring import wiring
+from fogfun._calls.errors import explain
 from fogfun._classes.asked_functions import ANSWER_BYTES_MAX, ASKED
 from fogfun._classes.declarations import DeclarationError
 from fogfun._serving.batch import bound_functions
@@ -134,6 +136,18 @@ class Verdicts(unittest.TestCase):
         served.app.on_call = lambda _: None
         self.assertEqual(served.ask(), "returned null")
 
+    def test_only_the_log_quotes_the_failing_line_because_it_may_hold_a_password(self) -> None:
+        def on_call(_: object) -> None:
+            raise ConnectionError("postgresql://park:hunter2@nas".partition("@")[2])
+
+        summary, traceback = "", ""
+        try:
+            Served(on_call).ask()
+        except ConnectionError as error:
+            summary, traceback = explain(error)
+        self.assertRegex(summary, r"^ConnectionError: nas \(test_asked_functions.py, line \d+, in on_call\)$")
+        self.assertIn("hunter2", traceback)
+
     def test_a_wrong_or_large_answer_is_unfit(self) -> None:
         self.assertRegex(Served(lambda _: 7).ask(), "^unfit-answer the function's answer does not fit")
         served = Served(lambda _: "a" * (ANSWER_BYTES_MAX - 2), ("Optional[Customer],", "str,"))
@@ -169,10 +183,25 @@ class Guards(unittest.TestCase):
     def test_by_default_one_call_runs_and_always_on_the_same_thread(self) -> None:
         stuck = self.hang("stuck", 1)
         busy = r"^busy its call for park/charger/stuck has not returned \(test_asked_functions.py, line"
-        self.assertRegex(self.served.ask("other"), busy)
+        self.assertRegex(self.served.ask("other"), busy + r" \d+, in on_call\)$")
         self.release.set()
         self.assertEqual([stuck.result(WAIT_SECONDS), self.served.ask("other")], ["returned null"] * 2)
         self.assertEqual(self.threads, [self.threads[0]] * 2)
+
+    def test_an_async_call_that_hangs_is_named_by_the_line_that_awaits(self) -> None:
+        async def query(_: object) -> None:
+            self.began.release()
+            while not self.release.is_set():
+                await asyncio.sleep(0.01)
+
+        async def on_call(day: object) -> None:
+            await query(day)
+
+        self.served.app.on_call = on_call
+        self.hang("stuck", 1)
+        # While the coroutine runs, only its outermost frame is known.
+        place = r"\(test_asked_functions.py, line \d+, in (query|on_call)\)$"
+        self.assertRegex(self.served.ask("other"), place)
 
     def test_an_id_has_one_running_call_which_counts_towards_the_limit(self) -> None:
         self.hang("stuck", 2)
