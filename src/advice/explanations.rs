@@ -591,7 +591,7 @@ explain! {
         NotParcel => "Another program has written to the topic of Flink's results.";
         Router => "A router of the application failed.";
         Storage => "The node could not read the stored message ids by which it detects duplicates.";
-        Refused => "The broker or server refused the result, or `dlq add` set it aside.";
+        Refused => "The broker or server refused the result, or `dlq add` made it a dead letter.";
         Expired => "The result waited for longer than its egress's `giveUpAfter` (`give_up_after` in Python \
             and Rust).";
         NotPublishable => "A function sent an egress a value that the egress cannot publish or send as a \

@@ -10,7 +10,7 @@ use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{
-    AdminReply, AdminRequest, DeadLetterEntry, DeadLetterFilter, LETTER_BATCH_PAUSE, Status,
+    AdminReply, AdminRequest, ConnectorStatus, DeadLetterEntry, DeadLetterFilter, LETTER_BATCH_PAUSE, Status,
 };
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_host::operator::admin;
@@ -192,9 +192,15 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         let text = format!("not found: no result of `{egress}` is failing");
         return Err(Failure(Exit::NotFound, text));
     }
+    let connector = connector_status(data, egress);
+    if connector.as_ref().is_some_and(ConnectorStatus::asks_function) {
+        print("failed questions: 1; the sender gets the failure as the answer, so there is no dead letter");
+        return Ok(Exit::Done);
+    }
+
     let list = with_data(&format!("fogfun dlq list --id {}", shell_quoted(egress)), data);
     print(&format!("new dead letters: 1; `{list}` shows it"));
-    if delivers_to_function(data, egress) {
+    if connector.is_some_and(|it| it.calls_function) {
         print("The function may have stored this result, so `fogfun dlq retry` keeps its key.");
         print("If a call still hangs, later results wait until it returns or the node restarts.");
     } else {
@@ -203,10 +209,10 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn delivers_to_function(data: &Path, egress: &str) -> bool {
-    let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return false };
-    let Ok(status) = Status::decode(&line) else { return false };
-    status.connectors().any(|it| it.name == egress && it.calls_function && !it.answers_questions)
+fn connector_status(data: &Path, egress: &str) -> Option<ConnectorStatus> {
+    let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return None };
+    let status = Status::decode(&line).ok()?;
+    status.connectors().find(|it| it.name == egress).cloned()
 }
 
 fn filter(

@@ -59,6 +59,22 @@ fn questions_keep_their_keys_and_their_order_through_an_outage_and_a_kill() {
 }
 
 #[test]
+fn the_operator_fails_a_question_and_its_reason_quotes_no_code() {
+    let Some(mut stage) = Stage::with_app(CUSTOMERS) else { return };
+    stage.node.write_file("down", "");
+    stage.start(&[]);
+    stage.ask("charger/a/plug", "ada");
+    wait_until("the call has failed", WAIT_MAX, || stage.says(&["status"]).contains("the database is down"));
+    let said = stage.says(&["dlq", "add", "home/find"]);
+    assert!(said.starts_with("failed questions: 1") && !said.contains("dlq list"), "{said}");
+
+    let heard = || stage.ask("charger/a/read", "all");
+    wait_until("the continuation has run", WAIT_MAX, || heard().contains("the operator gave it up"));
+    assert!(heard().ends_with("the database is down (app.py, line 17, in find);"), "{}", heard());
+    assert_eq!(stage.node.dead_letters().len(), 0);
+}
+
+#[test]
 fn no_call_runs_beside_one_that_hangs_and_its_late_answer_is_dropped() {
     let Some(mut stage) = Stage::with_app(CUSTOMERS) else { return };
     let hang = stage.node.write_file("hang", "");

@@ -157,7 +157,7 @@ mod tests {
         ] {
             assert_eq!(delivery_error(reason), Some("a: b"));
         }
-        assert_eq!(delivery_error("the operator set it aside"), None);
+        assert_eq!(delivery_error("the operator gave it up"), None);
 
         let problem = "the results of a/f/x for http://h wait, because the server answers 410 Gone: a: b";
         assert_eq!(without_response_body(why_results_wait(problem)), Some("the server answers 410 Gone"));

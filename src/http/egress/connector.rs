@@ -568,7 +568,7 @@ impl Connector for Egress {
         let failing =
             records.iter().find(|(number, _)| self.search.has_failed_alone(*number)).unwrap_or(&records[0]).0;
         let removed = self.lanes.remove(self.now, &mut |_, (number, _)| *number == failing);
-        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator set it aside", worker);
+        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator gave it up", worker);
         self.expiry.on_request_ended(self.now);
         true
     }

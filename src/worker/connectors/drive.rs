@@ -247,8 +247,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!(
-                "nothing to set aside: no message waits for a function `{egress}`, and no egress of that \
-                 name is running"
+                "no dead letter was added: no message waits for a function `{egress}`, and no egress of \
+                 that name is running"
             ));
         };
         self.connectors.check_may_answer(index)?;

@@ -672,7 +672,7 @@ fn h13_the_operator_sets_aside_the_result_that_fails_longest_even_in_flight() {
     assert_eq!(bodies(&rig.requests()), ["next", "younger"]);
     assert_eq!(
         rig.dead_letters(),
-        ["the operator set it aside; the last error: the server answers 500 Internal Server Error: why"]
+        ["the operator gave it up; the last error: the server answers 500 Internal Server Error: why"]
     );
 }
 

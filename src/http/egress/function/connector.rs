@@ -303,7 +303,7 @@ impl Connector for FunctionEgress {
     }
 
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
-        let reason = self.with_failure("the operator set it aside");
+        let reason = self.with_failure("the operator gave it up");
         let record = if self.is_hung() { self.queue.take_hanging() } else { self.queue.take_culprit() };
         let Some(record) = record else { return false };
         self.dead_letter(record, DeadLetterKind::Refused, &reason, worker);

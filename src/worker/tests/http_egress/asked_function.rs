@@ -242,7 +242,7 @@ fn the_operator_can_fail_a_question_without_a_dead_letter() {
     let first = rig.ask(&[("a", "1")]);
     rig.end_call(&first[0], raised());
     assert!(matches!(rig.set_aside(), AdminReply::Done { count: 1 }));
-    assert!(rig.heard("a")[0].starts_with("1 unknown: the operator set it aside"));
+    assert!(rig.heard("a")[0].starts_with("1 unknown: the operator gave it up"));
 
     rig.calls_after(1_000);
     let running = rig.ask(&[("b", "2"), ("c", "3")]);

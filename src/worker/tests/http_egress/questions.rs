@@ -299,7 +299,7 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
     let first = rig.requests();
     rig.end(&first[0], status(500));
     rig.set_aside();
-    assert!(rig.heard("a")[0].starts_with("0 unknown: the operator set it aside"));
+    assert!(rig.heard("a")[0].starts_with("0 unknown: the operator gave it up"));
     let drop = AdminRequest::MessageDrop {
         function_type: crate::CONNECTOR_TYPE.to_string(),
         id: Some(WEB.to_string()),
