@@ -710,6 +710,7 @@ impl ConnectorSlot {
         let grace_until_ms = status.unmoved_since_ms.unwrap_or(0);
         status.unmoved_since_ms =
             self.outflow.unmoved_since().map(|since| since.as_millis().max(grace_until_ms));
+        status.is_unmoved_since_start = self.outflow.is_unmoved_since_start();
         status.problems.extend(self.backlog.refused.problem());
         Some(status)
     }

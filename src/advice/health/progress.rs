@@ -66,11 +66,11 @@ pub(super) fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<Stri
     Some(format!("{} to send its results", connector.name))
 }
 
-/// Whether an egress's results wait for a failing peer, or none of them has left since the node's start. Ages
-/// begin at the start, so they do not reveal a backlog from before it.
+/// Whether an egress's results wait for a failing peer, or have waited since before the node's start. Ages
+/// begin at the start, so they do not reveal such a backlog.
 fn is_held_up(egress: &ConnectorStatus) -> bool {
     let is_failing = egress.outbox_entries > 0 && !egress.problems.is_empty();
-    is_failing || egress.outbox_entries > FEW_RESULTS && egress.published == 0
+    is_failing || egress.is_unmoved_since_start
 }
 
 /// Counts the results that are not sent yet, also those of egresses that are not running.
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_backlog_from_before_the_start_and_a_failing_peer_are_mentioned_at_once() {
-        let restarted = json!({ "outbox_entries": 300, "unmoved_since_ms": 100_000 });
+        let restarted = json!({ "outbox_entries": 1, "is_unmoved_since_start": true });
         let problems = json!([{ "kind": "http-failing", "since_ms": 100_000 }]);
         let failing = json!({ "outbox_entries": 1, "published": 9, "problems": problems });
         for egress in [restarted, failing] {

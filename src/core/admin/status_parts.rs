@@ -347,6 +347,9 @@ pub struct ConnectorStatus {
     pub full_window: Option<u64>,
     /// Since when results have waited at an egress without any being sent, in milliseconds of runtime time.
     pub unmoved_since_ms: Option<u64>,
+    /// Whether results from before the node's start wait at an egress, and none has left since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unmoved_since_start: bool,
     /// When the outbox of a shared MQTT session last made progress, or until when its `rate` limit pauses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_ms: Option<u64>,

@@ -9,6 +9,8 @@ use fogfun_core::watch::{ArrivalTimes, QueueTrend};
 #[derive(Default)]
 pub(super) struct OutflowMonitor {
     last: EgressCounts,
+    /// Whether the results of the first observation all still wait. `None` before that observation.
+    is_unmoved_since_start: Option<bool>,
     /// Since when results have been waiting without any being delivered.
     unmoved_since: Option<Instant>,
     arrivals: ArrivalTimes,
@@ -51,6 +53,8 @@ impl OutflowMonitor {
         } else if left > 0 || self.unmoved_since.is_none() {
             self.unmoved_since = Some(now);
         }
+        *self.is_unmoved_since_start.get_or_insert(true) &= counts.all() > 0 && left == 0;
+
         let arrived = (counts.all() + left).saturating_sub(last.all());
         self.arrivals.observe(now, self.arrivals.count() + arrived, counts.all() == 0);
         self.trend.observe(now, counts.waiting());
@@ -82,6 +86,10 @@ impl OutflowMonitor {
 
     pub(super) fn unmoved_since(&self) -> Option<Instant> {
         self.unmoved_since
+    }
+
+    pub(super) fn is_unmoved_since_start(&self) -> bool {
+        self.is_unmoved_since_start == Some(true)
     }
 }
 

@@ -384,6 +384,25 @@ fn status_names_a_slow_peer_whose_backlog_only_shrinks() {
 }
 
 #[test]
+fn status_names_a_hanging_peer_right_after_a_restart() {
+    for (peer, results) in [(FUNCTION, 1), (FUNCTION, 2), (FUNCTION, 300), (SERVICE, 1)] {
+        let mut site = Site::new(peer, 1);
+        site.second(0);
+        measure(&mut site.bench, 0..results);
+        site.second(0);
+        assert_eq!(site.health().headline, "All is well", "new results get their time");
+
+        site.open.clear();
+        site.bench.restart(1);
+        site.bench.live();
+        assert_eq!(site.health().headline, "Running, and waiting for test/peer to send its results");
+
+        site.drain(results);
+        assert_eq!(site.health().headline, "All is well");
+    }
+}
+
+#[test]
 fn status_names_the_peer_all_the_time_that_an_object_waits_for_it() {
     for results_a_second in [10, 40] {
         let mut site = Site::new(FUNCTION, 1);
