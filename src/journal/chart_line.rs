@@ -8,8 +8,9 @@ use fogfun_core::admin::AdminValue;
 
 /// The most points of a finished line: about one for each pixel of the widest chart.
 const POINTS_MAX: usize = 1_200;
-/// A line with more points is divided into at most this many buckets, since each keeps about three.
-const BUCKETS_MAX: u64 = 400;
+/// A finished line with more points is divided into this many buckets. Each keeps about three points of a
+/// number, and at most two of a bool.
+const BUCKETS: u64 = 300;
 /// The newest points are always kept, because they tell since when the state has had its last value.
 const EXACT_POINTS: usize = 4;
 /// The most values of a bucket that are not numbers. An enum rarely has more members.
@@ -19,8 +20,7 @@ const CHOICES_PER_BUCKET_MAX: usize = 64;
 pub(super) struct ChartLine {
     /// The newest first.
     points: Vec<ChartPoint>,
-    /// The duration of a bucket, once the line has been thinned. It is a power of two, so that each larger
-    /// bucket consists of whole smaller ones.
+    /// The duration of a bucket, once the line has been thinned.
     bucket_ms: Option<u64>,
 }
 
@@ -47,7 +47,10 @@ impl ChartLine {
     /// Adds an older point. The first point stays as it is, because it marks the end of the chart.
     pub(super) fn add(&mut self, point: ChartPoint) {
         if self.points.len() >= 2 * POINTS_MAX {
-            self.thin();
+            // The span still grows, so the line is thinned again and again. With powers of two, each larger
+            // bucket consists of whole smaller ones.
+            let bucket_ms = self.span_ms().div_ceil(2 * BUCKETS).next_power_of_two();
+            self.thin(bucket_ms);
         }
         match &mut self.points[..] {
             [_, .., oldest] if oldest.value == point.value => *oldest = point,
@@ -64,16 +67,18 @@ impl ChartLine {
     /// Returns the points, the newest first.
     pub(super) fn finish(mut self) -> Vec<ChartPoint> {
         if self.points.len() > POINTS_MAX || self.bucket_ms.is_some() {
-            self.thin();
+            self.thin(self.span_ms().div_ceil(BUCKETS));
         }
         self.points
     }
 
-    fn thin(&mut self) {
+    fn span_ms(&self) -> u64 {
         let times = || self.points.iter().map(|point| point.unix_ms);
-        let span_ms = times().max().unwrap_or(0) - times().min().unwrap_or(0);
-        let mut bucket_ms =
-            span_ms.div_ceil(BUCKETS_MAX).next_power_of_two().max(self.bucket_ms.unwrap_or(1));
+        times().max().unwrap_or(0) - times().min().unwrap_or(0)
+    }
+
+    fn thin(&mut self, bucket_ms_min: u64) {
+        let mut bucket_ms = bucket_ms_min.max(self.bucket_ms.unwrap_or(1));
 
         // An enum with many values, or a clock that was set back, needs larger buckets.
         self.thin_to(bucket_ms);

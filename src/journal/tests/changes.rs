@@ -211,6 +211,16 @@ fn a_switch_in_a_gap_lies_between_the_calls_around_it() {
 #[test]
 fn the_steps_of_a_flapping_relay_are_bounded_and_cover_the_span() {
     let points = steps(relay(10_000, |second| second % 2 == 0), 10_000);
-    assert!((400..=1_200).contains(&points.len()), "{}", points.len());
+    assert!((400..=610).contains(&points.len()), "{}", points.len());
     assert_eq!((points[0].0, points.last()), (1, Some(&(10_000, true))));
+}
+
+#[test]
+fn the_steps_of_a_flapping_relay_have_the_same_bound_for_any_span() {
+    for seconds in [1_500, 3_200, 6_500, 13_000] {
+        let points = steps(relay(seconds, |second| second % 2 == 0), seconds);
+        assert!((400..=610).contains(&points.len()), "{} in {seconds} s", points.len());
+        // The first point is the value before the first call.
+        assert!(points[1..].iter().all(|(second, is_on)| *is_on == (second % 2 == 0)));
+    }
 }
