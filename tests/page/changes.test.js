@@ -88,6 +88,7 @@ promise("a text is set to None, and each step is undone", async ({ page, open, s
     await button("Undo").click();
     await sees("Changed. Before: Ada");
     assert.equal(await estate.stored("van/driven/driver"), undefined);
+    await sees("reset driver");
     await button("Undo").click();
     await holds("van/driven/driver", "Ada");
 

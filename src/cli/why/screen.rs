@@ -200,12 +200,21 @@ impl EntryFormatter {
     fn causes(&self, call: &CallEntry) -> Vec<String> {
         let mut causes: Vec<&CallEntry> = call.causes.iter().collect();
         causes.dedup_by(|one, other| one.is_timer && one.caller == other.caller && one.value == other.value);
-        let line = |cause: &CallEntry| {
-            let time = self.time(cause.unix_ms, cause.at_ms);
-            let name = format!("after {time}  {} → {}", sender_of(cause), address_of(cause));
-            paint(&self.line(&name, &self.message(cause)), FAINT, self.colour)
-        };
-        causes.into_iter().map(line).collect()
+        let lines = causes.into_iter().flat_map(|cause| self.cause(cause));
+        lines.map(|line| paint(&fit(&line, self.width), FAINT, self.colour)).collect()
+    }
+
+    /// A message that does not fit after the topic and the address gets a line of its own.
+    fn cause(&self, cause: &CallEntry) -> Vec<String> {
+        let time = self.time(cause.unix_ms, cause.at_ms);
+        let route = format!("{INDENT}after {time}  {} → {}:", sender_of(cause), address_of(cause));
+        let message = self.message(cause);
+
+        let line = format!("{route} {message}");
+        if line.chars().count() <= self.width {
+            return vec![line];
+        }
+        vec![route, format!("{INDENT}      {message}")]
     }
 
     fn gap(&self, gap: &GapEntry) -> String {
@@ -304,6 +313,14 @@ mod tests {
         assert!(caused[4].ends_with("  in/x → a/f/x: 3"), "{caused:?}");
         let failed = screen.call(&CallEntry { failed: Some("x".repeat(99)), ..call });
         assert!(failed.iter().all(|line| line.chars().count() <= 60), "{failed:?}");
+    }
+
+    #[test]
+    fn a_long_topic_does_not_hide_the_message_of_a_cause() {
+        let topic = Some("house/ground/living-room/temperature".to_owned());
+        let cause = CallEntry { topic, value: number(199), ..CallEntry::default() };
+        let lines = SCREEN.call(&CallEntry { causes: vec![cause], ..CallEntry::default() });
+        assert_eq!(lines.last().unwrap().trim(), "199", "{lines:?}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ fn text_of_built_in(call: &Value) -> Option<String> {
     let argument = |name: &str| call["kwargs"][name].as_str();
     Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {
         "correct" => format!("set {} to {}", argument("state")?, argument("text")?),
-        "import" => "import a row".to_owned(),
+        "import" => text_of_import(&call["kwargs"]["values"]),
         "check" => "check the rows of a table".to_owned(),
         "refresh" => "publish fields again".to_owned(),
         "announce" => "announce entities".to_owned(),
@@ -26,6 +26,15 @@ fn text_of_built_in(call: &Value) -> Option<String> {
         }
         _ => return None,
     })
+}
+
+/// A single field without a text is reset, as by the live page's *Set to None*.
+fn text_of_import(values: &Value) -> String {
+    let mut fields = values.as_object().into_iter().flatten();
+    match (fields.next(), fields.next()) {
+        (Some((state, Value::Null)), None) => format!("reset {state}"),
+        _ => "import a row".to_owned(),
+    }
 }
 
 pub(crate) fn text_of_call(call: &Value) -> Option<String> {
