@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use serde_json::json;
 
 use super::arguments::{StateCommand, StateDelete, StateList, StateSet};
+use super::data::with_data;
 use super::{
     Exit, Failure, addresses, all_objects, ask, decode, migrate, objects, print, print_error, table,
 };
@@ -86,9 +88,11 @@ fn list(list: StateList) -> Result<Exit, Failure> {
     let has_more = after.is_some();
     let exit = show(AdminReply::State { entries: found, next: after }, json, false)?;
     if has_more {
-        print_error(
-            "The list ends at --max. Raise --max, or get all objects of a type with `fogfun state export`.",
-        );
+        let name = states.function_type.as_deref().map_or_else(|| "TYPE".into(), shell_quoted);
+        let export = with_data(&format!("fogfun state export {name}"), &data);
+        print_error(&format!(
+            "The list ends at --max. Raise --max, or get all objects of a type with `{export}`."
+        ));
     }
     ask::whole(&lacks, exit)
 }

@@ -219,11 +219,11 @@ impl<'a> Arguments<'a> {
                 ". If only some records have that field, make it an `Option`"
             }
             ArgumentSource::Call(..) if lacks_float(error) => {
-                ". A message has no value in place of NaN or infinity, so make that number an `Option`, and run \
-                 `fogfun dlq retry`"
+                ". A message has no value in place of NaN or infinity, so make that number an `Option`, and \
+                 retry the dead letter"
             }
             ArgumentSource::Call(..) => {
-                ". If the method has changed, make a new parameter an `Option`, and run `fogfun dlq retry`"
+                ". If the method has changed, make a new parameter an `Option`, and retry the dead letter"
             }
             _ => "",
         };
@@ -248,7 +248,7 @@ impl<'a> Arguments<'a> {
             Err(error) => error,
         };
         Err(NoResultReason::Fault(FunctionError::terminal(format!(
-            "the answer does not fit {}::{}: {error}. Correct its type, and run `fogfun dlq retry`",
+            "the answer does not fit {}::{}: {error}. Correct its type, and retry the dead letter",
             self.served.class.title, self.method.name
         ))))
     }

@@ -449,7 +449,7 @@ impl MethodDispatcher {
         let index = index.ok_or_else(|| {
             FunctionError::terminal(format!(
                 "no method of {} takes this message. Publish it to a method's topic, or mark a method with \
-                 `#[on_message]` and run `fogfun dlq retry`",
+                 `#[on_message]` and retry the dead letter",
                 self.served.class.title
             ))
         })?;
@@ -496,8 +496,8 @@ impl MethodDispatcher {
     #[cold]
     fn no_method(&self, stored: &str) -> FunctionError {
         FunctionError::terminal(format!(
-            "{} has no method `{stored}`. If you have renamed it, mark it with `#[stored(\"{stored}\")]`, and run \
-             `fogfun dlq retry`",
+            "{} has no method `{stored}`. If you have renamed it, mark it with `#[stored(\"{stored}\")]`, and \
+             retry the dead letter",
             self.served.class.title
         ))
     }
@@ -506,7 +506,7 @@ impl MethodDispatcher {
 #[cold]
 fn too_many_arguments(title: &str, method: &Method) -> FunctionError {
     FunctionError::terminal(format!(
-        "a stored call has more arguments than {title}::{} takes. Put its parameters back, and run `fogfun dlq retry`",
+        "a stored call has more arguments than {title}::{} takes. Put its parameters back, and retry the dead letter",
         method.name
     ))
 }

@@ -207,8 +207,8 @@ impl StoredField {
         let Field { name, state, .. } = self.declared;
         FunctionError::terminal(format!(
             "the stored value of `{name}` does not fit its type: {error}. Correct the type (a new field needs \
-             `#[serde(default)]`), or overwrite the state `{state}` with `fogfun state set`. Then run \
-             `fogfun dlq retry`"
+             `#[serde(default)]`), or overwrite the state `{state}` with `fogfun state set`. Then retry \
+             the dead letter"
         ))
     }
 

@@ -3,7 +3,7 @@
 "use strict";
 
 const assert = require("assert/strict");
-const { execFileSync, execSync } = require("child_process");
+const { execFileSync, execSync, spawnSync } = require("child_process");
 const fs = require("fs");
 const { estate, inspect, promise, until } = require("./estate");
 
@@ -94,6 +94,13 @@ promise("the advice for a bad payload fits classes, and its commands work when p
     for (const command of [need.command, await page.locator("footer code").textContent()]) {
         assert.match(execSync(command, { encoding: "utf8" }), /van\/a/);
     }
+});
+
+promise("the command for the rest of a long list works when pasted", async () => {
+    for (const id of ["one", "two"]) estate.run(["state", "set", "estate/tank", id, "set_point", "21"]);
+    const { stderr } = spawnSync("fogfun", ["state", "list", "estate/tank", "--max", "1", "--data", estate.data], { encoding: "utf8" });
+    const [, command] = stderr.match(/`(.*)`/);
+    assert.match(execSync(command, { encoding: "utf8" }), /^two\b/m);
 });
 
 promise("a long retained value can be read whole", async ({ page, open }) => {

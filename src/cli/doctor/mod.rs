@@ -10,7 +10,6 @@ mod writes;
 use std::path::Path;
 
 use fogfun_core::admin::wording::duration;
-use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{AdminRequest, AlarmKind, CertificateStatus, FlinkStatus, Status, WorkerStatus};
 use fogfun_core::connector::probe::ProbePurpose;
 use fogfun_host::connections::listener::{
@@ -27,7 +26,7 @@ use fogfun_store::io::WITHOUT_LOG;
 
 use super::arguments::Doctor;
 use super::check_result::{CheckResult, Severity};
-use super::data::with_data;
+use super::data::{with_data, with_data_in};
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::cli::launch::as_node;
 use crate::cli::repair::{self, DatabaseCondition};
@@ -38,7 +37,9 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
     if arguments.accept {
         return accept::accept(&arguments.data);
     }
-    let report = examine(module, arguments)?;
+    let mut report = examine(module, arguments)?;
+    complete_commands(&mut report, &arguments.data);
+
     let worst = report.iter().map(|line| line.severity).max().unwrap_or(Severity::Ok);
     if arguments.json {
         print(&serde_json::json!({ "worst": worst, "findings": report }).to_string());
@@ -60,6 +61,13 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
         Severity::Fail => Exit::Failed,
         Severity::Ok | Severity::Warn => Exit::Done,
     })
+}
+
+/// Gives each advised command the data directory, so that it works when it is pasted.
+fn complete_commands(report: &mut [CheckResult], data: &Path) {
+    for advice in report.iter_mut().filter_map(|line| line.advice.as_mut()) {
+        *advice = with_data_in(advice, data);
+    }
 }
 
 fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<CheckResult>, Failure> {
@@ -276,7 +284,7 @@ fn base(data: &Path) -> CheckResult {
         Ok(DatabaseCondition::LogLost) => CheckResult::damage(
             "log",
             "no log file is left, so all changes since the last compaction are lost",
-            with_data_in(&WITHOUT_LOG, data),
+            WITHOUT_LOG,
         ),
         Err(error) => CheckResult::fail("base", format!("not read: {error}"), RESTORE),
     }
@@ -393,4 +401,17 @@ fn connections(specification: &Specification) -> u64 {
     let endpoints = specification.endpoints.iter().map(|endpoint| u64::from(endpoint.transport.pool_size));
     let of_connectors: usize = specification.connectors().iter().map(|config| config.sockets_max()).sum();
     of_connectors as u64 + endpoints.sum::<u64>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_advised_command_names_the_data_directory_once() {
+        let advised = |advice| CheckResult::warn("writes", "many", advice);
+        let mut report = ["see `fogfun why`", "see `fogfun why --data 'my data'`"].map(advised);
+        complete_commands(&mut report, Path::new("my data"));
+        assert_eq!(report, ["see `fogfun why --data 'my data'`"; 2].map(advised));
+    }
 }

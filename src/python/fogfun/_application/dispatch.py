@@ -217,7 +217,7 @@ class Dispatcher:
         if method is None:
             raise Reject(
                 f"no method of {self.members.cls.__name__} takes this message: mark one with `@on_message`,"
-                " or for an old timer with `@stored(token=…)`, and run `fogfun dlq retry`"
+                " or for an old timer with `@stored(token=…)`, and retry the dead letter"
             )
         return method
 
@@ -246,7 +246,7 @@ class Dispatcher:
         if name not in self._methods:
             raise Reject(
                 f"{self.members.cls.__name__} has no method `{name}`. If you have renamed it, mark it with"
-                f' `@stored(name="{name}")`, and run `fogfun dlq retry`'
+                f' `@stored(name="{name}")`, and retry the dead letter'
             )
         return self._methods[name]
 

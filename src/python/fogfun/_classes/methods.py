@@ -82,7 +82,7 @@ class Method:
         except TypeError as error:
             raise Reject(
                 f"a stored call no longer fits {self.title}: {error}. Give new parameters a default, and"
-                " run `fogfun dlq retry`"
+                " retry the dead letter"
             ) from None
 
     def encode_reply(self, result: Any) -> Any:

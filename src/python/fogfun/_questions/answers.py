@@ -67,7 +67,7 @@ class Answers:
         if not self._members.has_questions:
             raise Reject(
                 f"{self._members.cls.__name__} has lost the continuation of a question that was open: put it"
-                " back, and run `fogfun dlq retry`"
+                " back, and retry the dead letter"
             )
         if typename == ANSWER:
             return self._on_answer(context, content)

@@ -82,7 +82,7 @@ class Continuation(Method):
             answers = [self._read_one(context, answer, members) for answer in question["answers"]]
         except TypeError as error:
             raise Reject(
-                f"the answer does not fit {self.title}: {error}. Correct its type, and run `fogfun dlq retry`"
+                f"the answer does not fit {self.title}: {error}. Correct its type, and retry the dead letter"
             ) from None
         return answers if "is_list" in question else answers[0]
 

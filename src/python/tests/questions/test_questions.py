@@ -146,7 +146,7 @@ class Schedules(unittest.TestCase):
     def test_p5_a_continuation_that_no_longer_fits_waits_as_a_dead_letter(self) -> None:
         for edit, expected in [
             (("reserved", "held"), "Order has no method `reserved`"),
-            (("answer: int |", "answer: str |"), "answer does not fit Order.reserved.*dlq retry"),
+            (("answer: int |", "answer: str |"), "answer does not fit Order.reserved.*retry the dead letter"),
             (("Failed, tag: str", "Failed, tag: str, more: int"), "no longer fits Order.reserved"),
         ]:
             shop = Shop()
