@@ -22,9 +22,9 @@ const COUNTED_MS_MIN: u64 = 3_600_000;
 const CAUSES_MAX: usize = 3;
 const CAUSE_PERCENT_MIN: u64 = 10;
 const CHECK: &str = "writes";
-const SHARE_COMMITS: &str = "A result is committed at once, unless it is a sensor with a unit or a state \
-    class, a point for InfluxDB, or a value for a function with a `batch`. Make them one of these, or send \
-    fewer";
+const SHARE_COMMITS: &str = "Three kinds of results share their commits: a sensor with a unit or a state \
+    class that the application does not subscribe to, a point for InfluxDB, and a value for a function with \
+    a `batch`. Make these outputs one of those, or send fewer results";
 const FIND_LOOP: &str = "`fogfun why` shows the latest calls: look for a timer that sets itself in a loop, \
     and correct its code. Records with QoS 1 or 2 are committed at once too";
 const MOVE_DATA: &str = "If the load is intended, move the data to an SSD. The rate is an average, so a \
@@ -143,7 +143,8 @@ mod tests {
         let causes = "causes of commits are `home/state` (90 %), `home/lamp` (20 %)";
 
         let heavy = format!("{:?}", check_with(600_000_000, &commits));
-        assert!(heavy.contains(&format!("{causes}. A result")), "{heavy}");
+        assert!(heavy.contains(&format!("{causes}. Three kinds")), "{heavy}");
+        assert!(heavy.contains("the application does not subscribe to"), "a sensor can be a cause too");
         assert!(check_with(200_000_000, &commits).text.ends_with(causes));
 
         let without_cause = format!("{:?}", check_with(600_000_000, &commits[..1]));
