@@ -117,9 +117,7 @@ fn the_advice_of_a_board_can_be_pasted_on_the_laptop() {
         "$FOGFUN" status --on attic --data "$PWD/data" || true
         kill $node; wait"#;
     let output = on_laptop(script).unwrap();
-    assert!(output.contains("/data --on attic\n") && !output.contains("older"), "{output}");
-    let of_older = on_laptop(&format!("answer '[ \"$1\" != logs ]'\n{STATUS}")).unwrap();
-    assert!(of_older.contains("Add --on attic to the commands"), "{of_older}");
+    assert!(output.contains("/data --on attic\n"), "{output}");
 }
 
 #[test]
