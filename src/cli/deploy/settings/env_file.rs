@@ -174,7 +174,7 @@ mod tests {
             ("B=\"open\nC=1", SyntaxError::Unclosed),
             ("B='it's'", SyntaxError::AfterQuote),
             ("B=gr\u{fffd}n", SyntaxError::Encoding),
-            ("B\0=\01\0", SyntaxError::Encoding),
+            ("B\0=\0x\0", SyntaxError::Encoding),
         ] {
             assert_eq!(parse(&format!("A='1\n2'\n{line}")), Err((3, mistake)));
         }
