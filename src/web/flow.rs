@@ -362,7 +362,7 @@ spec: {id: a/out, address: listener, topic: 'out/{caller.id}', format: number}
             let specification = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
             let module = Module::new().bind(TypeName::from_static("a/f"), ignore);
             let command = first_message(&Application::link(module, specification).unwrap()).unwrap();
-            assert!(command.ends_with(&format!("-t 'in/kitchen' -m '{payload}'")), "{command}");
+            assert!(command.ends_with(&format!("-t in/kitchen -m {payload}")), "{command}");
         }
     }
 

@@ -14,7 +14,7 @@
 //!   are at most [`HANDSHAKES_MAX`] such clients.
 //! - Only [`PeerLinks::turn`] blocks. Frames, queues and handshakes are bounded.
 //! - A frame may be lost when its link closes or its queue is full. Frames on one link stay in order.
-//! - A board that is [too old](release_check) counts as having no link.
+//! - A board that is too old counts as having no link: see `release_check`.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::{self, ErrorKind};
