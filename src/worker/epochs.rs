@@ -26,6 +26,8 @@ pub(super) struct EpochTracker {
     first_effect: Option<Instant>,
     is_awaited: bool,
     has_result: bool,
+    /// Whether a result has made the epoch awaited, and not an acknowledgement or another change before it.
+    is_awaited_for_result: bool,
     /// Bytes that the working epoch's frame will carry and that are not in the builder yet.
     dirty_bytes: usize,
     bytes_max: usize,
@@ -106,6 +108,10 @@ impl EpochTracker {
         self.has_result
     }
 
+    pub(super) fn is_awaited_for_result(&self) -> bool {
+        self.is_awaited_for_result
+    }
+
     /// Whether the log has commits that are not folded into the LMDB base yet.
     pub(super) fn can_fold(&self) -> bool {
         self.folded < self.committed
@@ -137,6 +143,7 @@ impl EpochTracker {
 
     /// Notes a function's result that is not a reading, and so must be committed without delay.
     pub(super) fn mark_result(&mut self, now: Instant) {
+        self.is_awaited_for_result |= !self.is_awaited;
         self.mark_dirty(now);
         self.has_result = true;
     }
@@ -169,6 +176,7 @@ impl EpochTracker {
         self.first_effect = None;
         self.is_awaited = false;
         self.has_result = false;
+        self.is_awaited_for_result = false;
         self.dirty_bytes = 0;
         let section =
             &mut self.in_flight.insert(UncommittedEpoch { epoch, section, is_complete: false }).section;

@@ -305,16 +305,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 unreachable!("a context accepts only the module's egresses")
             };
             let urgency = self.connectors.urgency_of_result(egress, &value);
+            if urgency == Urgency::Prompt {
+                self.epochs.mark_result(now);
+            }
+
             if let Some(from) = function {
                 let flow = self.connectors.flow_of(egress);
                 self.functions.flows().went_out(from, flow);
-                if urgency == Urgency::Prompt {
+                if urgency == Urgency::Prompt && self.epochs.is_awaited_for_result() {
                     self.functions.flows().needs_commit(from, flow, self.epochs.working());
                 }
-            }
-
-            if urgency == Urgency::Prompt {
-                self.epochs.mark_result(now);
             }
             self.pass_to_connector(now, egress, group, sender.clone(), value, urgency);
         }

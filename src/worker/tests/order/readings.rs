@@ -118,6 +118,17 @@ fn status_counts_each_commit_that_an_output_needs_at_once() {
 }
 
 #[test]
+fn status_counts_no_commit_that_is_needed_without_the_output() {
+    let mut house = plain_house(DEFAULT, 1);
+    // The message itself makes its epoch awaited, as a record with QoS 1 does.
+    house.bench.send(&address("test/a", "a"), "lamp 1");
+    house.bench.settle();
+
+    let flows = house.bench.status(0).flows;
+    assert_eq!((flows[0].to.as_str(), flows[0].count, flows[0].prompt_commits), ("out:test/lamp", 1, 0));
+}
+
+#[test]
 fn the_announcement_of_a_new_sensor_is_not_late() {
     let mut house = plain_house(DEFAULT, 1);
     house.bench.handle_unacknowledged("new", ["power 1".to_owned()]);
