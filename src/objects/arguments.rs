@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text, lacks_float};
-use crate::garbled::{garbled_text, may_be_garbled};
+use crate::garbled::{GarbledPart, garbled_key, garbled_part, may_be_garbled};
 use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
@@ -94,19 +94,29 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Refuses a text of a device's JSON in which the node has replaced a character.
+    /// Refuses a text or a key of a device's JSON in which the node has replaced a character.
     fn check_texts(&self, parameter: &Parameter) -> Result<(), NoResultReason> {
         let (ArgumentSource::Record(payload, ..) | ArgumentSource::Request(payload)) = self.source else {
             return Ok(());
         };
         if may_be_garbled(payload)
-            && let Some(given) = self.given_by_device(parameter)
-            && let Some(text) = garbled_text(&given, &parameter.shape, &self.served.structs)
+            && let Some(part) = self.find_garbled(parameter)
         {
-            let reason = format!("`{text:.80}` is not UTF-8: let the device send UTF-8");
-            return Err(self.unfit(parameter, &serde::de::Error::custom(reason)));
+            return Err(self.unfit(parameter, &serde::de::Error::custom(part.reason())));
         }
         Ok(())
+    }
+
+    #[cold]
+    fn find_garbled(&self, parameter: &Parameter) -> Option<GarbledPart> {
+        // The keys of a request are the names of the parameters.
+        if let ArgumentSource::Request(body) = self.source
+            && let Ok(fields) = serde_json::from_slice(body.bytes())
+            && let Some(key) = garbled_key(&fields, parameter.name)
+        {
+            return Some(key);
+        }
+        garbled_part(&self.given_by_device(parameter)?, &parameter.shape, &self.served.structs)
     }
 
     /// Reads a value that serde has refused with `error` again, in the spelling that it accepts.

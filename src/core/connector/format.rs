@@ -181,7 +181,10 @@ pub enum DecodeError {
     TooLong { what: &'static str, bytes: usize, bytes_max: usize },
     #[error("the payload is not UTF-8")]
     NotUtf8,
-    #[error("the text at the JSON pointer `{pointer}` is not UTF-8: let the device send UTF-8")]
+    #[error(
+        "the text at the JSON pointer `{pointer}` has a character that is not UTF-8: let the device send \
+         UTF-8"
+    )]
     PointerNotUtf8 { pointer: String },
     #[error("the payload is not JSON: {cause}")]
     NotJson { cause: String },

@@ -167,7 +167,10 @@ fn an_id_that_is_not_utf_8_is_refused_but_another_text_is_not() {
 
     assert_eq!(id(b"{\"room\":\"hall\",\"unit\":\"\xb0C\"}"), Ok(Some("hall".into())));
     let error = id(b"{\"room\":\"K\xfcche\"}").unwrap_err();
-    assert_eq!(error, "the text at the JSON pointer `/room` is not UTF-8: let the device send UTF-8");
+    assert_eq!(
+        error,
+        "the text at the JSON pointer `/room` has a character that is not UTF-8: let the device send UTF-8"
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
-use crate::garbled::{garbled_text, is_garbled};
+use crate::garbled::{garbled_part, is_garbled};
 use crate::lenient::JsonNormaliser;
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, ShapeTracer};
@@ -194,8 +194,8 @@ fn why_garbled<T: DeserializeOwned>(answer: &RawAnswer) -> Option<String> {
     let json = serde_json::from_str(body).ok()?;
     let mut tracer = ShapeTracer::default();
     let shape = tracer.shape_of::<T>();
-    let text = garbled_text(&json, &shape, &tracer.structs)?;
-    Some(format!("`{text:.80}` is not UTF-8: ask for `Vec<u8>`, and decode the bytes"))
+    let part = garbled_part(&json, &shape, &tracer.structs)?;
+    Some(format!("{part} is not UTF-8: ask for `Vec<u8>`, and decode the bytes"))
 }
 
 /// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text,

@@ -129,7 +129,46 @@ fn bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes() -> Result
     assert_eq!(harness.object::<Room>("a")?.celsius, Some(0.1));
 
     let refused = harness.publish("zigbee/a", b"{\"celsius\": 20, \"action\": \"dr\xfccken\"}");
-    assert_says(&failure(refused), "`dr\u{fffd}cken` is not UTF-8");
+    assert_says(&failure(refused), "`dr\u{fffd}cken` has a character that is not UTF-8");
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct Temperatures {
+    küche: Option<f64>,
+}
+
+#[derive(Default, State)]
+struct House {
+    celsius: Option<f64>,
+    #[publish("house/{id}/rooms", settable)]
+    rooms: Vec<String>,
+}
+
+#[function("home/house")]
+impl House {
+    #[on("house/{id}")]
+    fn report(&mut self, floors: Vec<Temperatures>) {
+        self.celsius = floors[0].küche;
+    }
+
+    #[on_request]
+    fn heat(&mut self, küche: Option<f64>, unit: Option<String>) -> Option<String> {
+        self.celsius = küche;
+        unit
+    }
+}
+
+#[test]
+fn a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<House>())?;
+    let reason = "the key `k\u{fffd}che` has a character that is not UTF-8";
+    assert_says(&failure(harness.publish("house/a", b"[{\"k\xfcche\": 21.5}]")), reason);
+    assert_says(&failure(harness.request("/home/house/a/heat", "{\"k\u{fffd}che\": 21.5}")), reason);
+
+    harness.publish("house/a", b"[{\"b\xfcro\": 19}]")?;
+    harness.publish("house/a", b"[{\"k\xc3\xbcche\": 21.5, \"k\xf6che\": 2}]")?;
+    assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
     Ok(())
 }
 

@@ -14,7 +14,7 @@ from .._calls.headers import find_header
 from .._codecs.annotations import Attribute, Attributes, add_attribute
 from .._codecs.codec import Codec, Mismatch, Missing, convert, from_text
 from .._codecs.garbled import Garbled, TextCheckingCodecs, has_replacement
-from .._codecs.keys import KeyReader, explain, warn
+from .._codecs.keys import explain, warn
 from .._codecs.models import Invalid
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import payload_format, unpack
@@ -40,7 +40,7 @@ class RecordReader:
         self._payload: Attribute | None = None
         self._fields: Attributes = {}
         self._captures: Attributes = {}
-        self._keys = KeyReader(title, self._fields)
+        self._keys = self._codecs_type.key_reader_type(title, self._fields)
         topics = [placeholders(mark.keys["topic"]) for mark in marks if mark.kind == "topic"]
         codecs = self._codecs_type(names, localise)
         for parameter in parameters:

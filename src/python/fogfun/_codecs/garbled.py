@@ -1,17 +1,18 @@
 """Finds the texts of a record's or an answer's JSON in which the node has replaced bytes that are not UTF-8.
 
-Only a value that is annotated as a text counts. So a `°` in Latin-1 costs no reading if the method takes
-other keys, or an untyped `dict`.
+Only a value that is annotated as a text counts, and a key that stands for a declared one. So a `°` in Latin-1
+costs no reading if the method takes other keys, or an untyped `dict`.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Iterable
 
 from .._values.states import JSON_TYPE
 from .._values.typed import CONTENT, TYPENAME, ValueParts
 from .annotations import ModelType
 from .codec import Codec
+from .keys import KeyReader
 from .outside import OutsideCodecs
 
 _REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
@@ -21,25 +22,40 @@ _ENCODED_REPLACEMENT = _REPLACEMENT.encode()
 class Garbled(Exception):
     """A text has a replaced character. It is not a `Mismatch`, after which a union would try other types."""
 
-    def __init__(self, value: Any) -> None:
+    def __init__(self, value: Any, prefix: str = "") -> None:
         # The node leaves the replacement character out of a reason.
-        self.shown = f"{value!r:.80}".replace(_REPLACEMENT, "?")
-        super().__init__(f"{self.shown} is not UTF-8: let the device send UTF-8")
+        self.shown = f"{prefix}{value!r:.80}".replace(_REPLACEMENT, "?")
+        super().__init__(f"{self.shown} has a character that is not UTF-8: let the device send UTF-8")
 
 
 def has_replacement(payload: ValueParts) -> bool:
     return _ENCODED_REPLACEMENT in payload[CONTENT] and payload[TYPENAME] == JSON_TYPE
 
 
+class _CheckingKeyReader(KeyReader):
+    def read(self, plain: dict[str, Any]) -> dict[str, Any]:
+        _check_keys((attribute.key for attribute in self._attributes.values()), plain)
+        return super().read(plain)
+
+
 class TextCheckingCodecs(OutsideCodecs):
     """Raises `Garbled` for a text with a replaced character. That check is too slow for every record."""
+
+    key_reader_type = _CheckingKeyReader
 
     def _of_scalar(self, cls: Any) -> Codec | None:
         codec = super()._of_scalar(cls)
         return _checking(codec) if codec and cls is str else codec
 
     def _of_model(self, model: ModelType) -> Codec:
-        return _checking(super()._of_model(model))
+        codec = _checking(super()._of_model(model))
+
+        def load(plain: Any) -> Any:
+            value = codec.load(plain)
+            _check_keys_of_models(value, plain)
+            return value
+
+        return codec._replace(load=load)
 
 
 def checking_answers(codec: Codec, checker: Codec) -> Codec:
@@ -62,3 +78,30 @@ def _checking(codec: Codec) -> Codec:
         return value
 
     return codec._replace(load=load, exact=None)
+
+
+def _check_keys(declared: Iterable[str], plain: dict[str, Any]) -> None:
+    """Refuses a garbled key that differs from a missing one only beyond ASCII. A default would hide it."""
+    missing = {_ascii_part(key) for key in declared if not key.isascii() and key not in plain}
+    for key in plain:
+        if _REPLACEMENT in key and _ascii_part(key) in missing:
+            raise Garbled(key, "the key ")
+
+
+def _check_keys_of_models(value: Any, plain: Any) -> None:
+    """Checks the keys of each of Pydantic's models within `value`, which was read from `plain`."""
+    if isinstance(value, (list, tuple)) and isinstance(plain, list):
+        for item, plain_item in zip(value, plain):
+            _check_keys_of_models(item, plain_item)
+    elif isinstance(value, dict) and isinstance(plain, dict):
+        for item, plain_item in zip(value.values(), plain.values()):
+            _check_keys_of_models(item, plain_item)
+    elif hasattr(type(value), "model_fields") and isinstance(plain, dict):
+        names = {field.alias or name: name for name, field in type(value).model_fields.items()}
+        _check_keys(names, plain)
+        for key, name in names.items():
+            _check_keys_of_models(getattr(value, name), plain.get(key))
+
+
+def _ascii_part(key: str) -> bytes:
+    return key.encode("ascii", errors="ignore")

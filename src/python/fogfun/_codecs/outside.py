@@ -43,6 +43,8 @@ _UNIX_SECONDS_MAX = 253_402_300_799
 
 
 class OutsideCodecs(Codecs):
+    key_reader_type = KeyReader
+
     def __init__(
         self, names: dict[str, Any], localise: Convert = unchanged, *, respells: bool = True
     ) -> None:
@@ -141,7 +143,7 @@ class OutsideCodecs(Codecs):
     def _of_attributes(self, cls: Any, attributes: Attributes) -> Codec:
         description = f"a `{cls.__name__}`"
         construct = Constructor(cls)
-        keys = KeyReader(cls.__name__, attributes)
+        keys = self.key_reader_type(cls.__name__, attributes)
 
         def load(plain: Any) -> Any:
             if not isinstance(plain, dict):

@@ -67,6 +67,23 @@ class Reading(unittest.TestCase):
             with self.subTest(parameter), self.assertRaisesRegex(Reject, r"\?.* is not UTF-8: let the"):
                 harness_with(parameter).publish("in/x/hall", payload)
 
+    def test_a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it(self) -> None:
+        rooms = ("#DEFINITIONS", "@dataclass\nclass Rooms:\n    küche: float = -1.0")
+        for parameter, payload in [
+            ("*, value: int = 0, küche: float = -1.0", b'{"k\xfcche": 21.5}'),
+            ("*, value: Annotated[float, Key('küche')]", b'{"k\xfcche": 21.5}'),
+            ("value: Rooms", b'{"k\xfcche": 21.5}'),
+            ("*, value: Union[int, List[Rooms]]", b'{"value": [{"k\xfcche": 21.5}]}'),
+        ]:
+            with self.subTest(parameter), self.assertRaisesRegex(Reject, r"the key 'k\?che' has a character"):
+                harness_with(parameter, rooms).publish("in/x/hall", payload)
+
+        self.check(
+            "*, value: Annotated[float, Key('küche')] = -1.0",
+            (b'{"b\xfcro": 19}', "-1.0"),
+            (b'{"k\xc3\xbcche": 21.5, "k\xf6che": 2}', "21.5"),
+        )
+
     def test_bytes_are_base64_where_a_key_says_so(self) -> None:
         rows = [({"data": "AAAA"}, r"b'\x00\x00\x00'"), ({"data": "-_8"}, r"b'\xfb\xff'")]
         self.check("*, value: Annotated[bytes, Key('data', base64=True)]", *rows)
