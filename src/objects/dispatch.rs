@@ -40,6 +40,7 @@ use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
+use crate::garbled::{garbled_part, may_be_garbled};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
@@ -128,6 +129,14 @@ fn assign(
     payload: &TypedValue,
 ) -> HandlerResult {
     let field = &served.fields[index];
+    if may_be_garbled(payload)
+        && let Some(given) = json_of_payload(payload, &field.shape)
+        && let Some(part) = garbled_part(&given, &field.shape, &served.structs)
+    {
+        let reason = format!("`{}` cannot take this value: {}", field.declared.name, part.reason());
+        return Err(FunctionError::terminal(reason).into());
+    }
+
     let slot = object.slot(index);
     let Err(error) = slot.assign_payload(payload, &field.shape) else { return Ok(()) };
     if let Some(given) = json_of_payload(payload, &field.shape) {

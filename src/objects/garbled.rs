@@ -4,9 +4,10 @@
 //! costs no reading if the method takes other keys, or an untyped `Value`.
 
 use fogfun_core::TypedValue;
-use fogfun_core::value::json::is_plain;
+use fogfun_core::value::Builtin;
 use serde_json::{Map, Value};
 
+use crate::encoding::BYTES_TYPENAME;
 use crate::shape::{Kind, Shape, Structs};
 
 /// The first byte of U+FFFD in UTF-8.
@@ -28,9 +29,12 @@ impl GarbledPart {
     }
 }
 
-/// A quick check that spares nearly all records the search of [`garbled_part`].
+/// A quick check that spares nearly all records the search of [`garbled_part`]. The node repairs JSON of any
+/// type, such as that of an ingress's own `valueType`, but never a plain text, a number or bytes.
 pub(crate) fn may_be_garbled(payload: &TypedValue) -> bool {
-    payload.bytes().contains(&REPLACEMENT_START) && is_plain(&payload.typename)
+    payload.bytes().contains(&REPLACEMENT_START)
+        && payload.typename != BYTES_TYPENAME
+        && Builtin::decode(&payload.typename, payload.bytes()).is_none()
 }
 
 /// Returns the first text or key with a replaced character that a type of this shape would take from `json`.

@@ -157,6 +157,11 @@ impl House {
         self.celsius = küche;
         unit
     }
+
+    #[on_message]
+    fn named(&mut self, rooms: Vec<String>) {
+        self.rooms = rooms;
+    }
 }
 
 #[test]
@@ -169,6 +174,29 @@ fn a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it() -> Result {
     harness.publish("house/a", b"[{\"b\xfcro\": 19}]")?;
     harness.publish("house/a", b"[{\"k\xc3\xbcche\": 21.5, \"k\xf6che\": 2}]")?;
     assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
+    Ok(())
+}
+
+#[test]
+fn a_text_that_is_not_utf_8_is_refused_in_a_request_and_for_a_settable_field() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<House>())?;
+    let refused = harness.request("/home/house/a/heat", "{\"unit\": \"\u{fffd}C\"}");
+    assert_says(&failure(refused), "`\u{fffd}C` has a character that is not UTF-8");
+
+    let refused = harness.publish("house/a/rooms/set", b"[\"K\xfcche\"]");
+    assert_says(&failure(refused), "`K\u{fffd}che` has a character that is not UTF-8");
+    Ok(())
+}
+
+#[test]
+fn a_text_that_is_not_utf_8_is_refused_in_json_of_a_custom_type() -> Result {
+    let yaml = "kind: fogfun.mqtt.v1/ingress\nspec: {id: home/own, topics: [{topic: 'own/{id}', \
+                format: json, valueType: home/rooms, targets: [home/house]}]}";
+    let mut harness = Harness::with_module(App::new("home").with::<House>(), yaml)?;
+    harness.publish("own/a", r#"["Küche"]"#)?;
+
+    let refused = harness.publish("own/a", b"[\"K\xfcche\"]");
+    assert_says(&failure(refused), "`K\u{fffd}che` has a character that is not UTF-8");
     Ok(())
 }
 

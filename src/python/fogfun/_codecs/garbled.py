@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Iterable
 
-from .._values.states import JSON_TYPE
-from .._values.typed import CONTENT, TYPENAME, ValueParts
+from .._values.typed import BUILT_IN, CONTENT, TYPENAME, ValueParts
 from .annotations import ModelType
 from .codec import Codec
 from .keys import KeyReader
@@ -29,7 +28,8 @@ class Garbled(Exception):
 
 
 def has_replacement(payload: ValueParts) -> bool:
-    return _ENCODED_REPLACEMENT in payload[CONTENT] and payload[TYPENAME] == JSON_TYPE
+    """The node repairs JSON of any type, such as that of a request or of an ingress's own `valueType`."""
+    return _ENCODED_REPLACEMENT in payload[CONTENT] and payload[TYPENAME] not in BUILT_IN
 
 
 class _CheckingKeyReader(KeyReader):

@@ -7,7 +7,10 @@ import unittest
 import warnings
 from typing import Any
 
-from fogfun import Reject
+from fogfun import Refuse, Reject
+from fogfun._calls.clients import CLIENT
+from fogfun._calls.headers import encode_headers
+from fogfun._values.typed import LazyMessage, Value
 from fogfun.testing import Harness
 
 from tests.support import load
@@ -83,6 +86,27 @@ class Reading(unittest.TestCase):
             (b'{"b\xfcro": 19}', "-1.0"),
             (b'{"k\xc3\xbcche": 21.5, "k\xf6che": 2}', "21.5"),
         )
+
+    def test_a_text_that_is_not_utf_8_is_refused_in_json_of_any_type(self) -> None:
+        members = (
+            "@on_request\n    def heat(self, *, unit: str): ...\n"
+            "    @on_message\n    def hear(self, unit: str): ..."
+        )
+        harness = harness_with("value: int", ("#MEMBERS", members))
+
+        # The harness has no public way to send JSON of another type.
+        def send(typename: str, json: str, *headers: tuple[str, str]) -> None:
+            message = LazyMessage("home/device", "x", Value(typename, True, json.encode()))
+            harness._call(message, (CLIENT, "client") if headers else None, encode_headers(headers))
+
+        for typename in ["fogfun.types/json", "application/json", "home/reading"]:
+            with self.subTest(typename), self.assertRaisesRegex(Refuse, "a character that is not UTF-8"):
+                send(typename, '{"unit": "\ufffdC"}', ("method", "heat"))
+
+            # After its first text, a method gets a whole payload by a shorter way.
+            send(typename, '"K"')
+            with self.subTest(typename), self.assertRaisesRegex(Reject, "a character that is not UTF-8"):
+                send(typename, '"\ufffdC"')
 
     def test_bytes_are_base64_where_a_key_says_so(self) -> None:
         rows = [({"data": "AAAA"}, r"b'\x00\x00\x00'"), ({"data": "-_8"}, r"b'\xfb\xff'")]
