@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use fogfun_core::limits::{MODULE_BYTES_MAX, MODULE_DEPTH_MAX, MODULE_NODES_MAX, MODULE_TEXT_BYTES_MAX};
-use fogfun_core::value::text::SAVE_AS_UTF_8;
+use fogfun_core::value::text::{NotUtf8, SAVE_AS_UTF_8, check_no_nul};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::environment::substitute;
@@ -127,8 +127,8 @@ pub fn read(
         return Vec::new();
     }
     // The parser would take a NUL, as UTF-16 without a byte order mark has them, for the end of the file.
-    if let Some(index) = text.lines().position(|line| line.contains('\0')) {
-        not_utf_8(Span { line: index + 1, ..Span::NOWHERE }, errors);
+    if let Err(NotUtf8 { line }) = check_no_nul(text) {
+        not_utf_8(Span { line, ..Span::NOWHERE }, errors);
         return Vec::new();
     }
 

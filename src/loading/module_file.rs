@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use fogfun_core::value::text::check_no_nul;
 use fogfun_disk::files::read_small_text;
 use fogfun_module::{CodeEdits, EmbeddedModuleYaml, PythonApp, UserDocumentFacts};
 
@@ -126,6 +127,9 @@ impl ModuleFile {
                 "; change to the application's directory, or create one with `fogfun new --app NAME`";
             format!("{shown}: {error}{}", if path.exists() { "" } else { advice })
         })?;
+        // The encoding comes first, because a search of misread UTF-16 would miss the application.
+        check_no_nul(&text).map_err(|error| format!("{shown}: {error}"))?;
+
         // Refuse a `module.yaml` that omits the `app.py` beside it: the node would run without the
         // application's ingress, and delete that ingress's session at the broker.
         if path.ends_with(MODULE) && PythonApp::is_missing_in(&text) && defines_app(&path.with_file_name(APP))

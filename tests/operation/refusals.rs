@@ -42,6 +42,21 @@ fn a_module_from_windows_is_read() {
 }
 
 #[test]
+fn the_encoding_of_a_module_is_checked_before_its_reference_to_the_application() {
+    let directory = support::scratch("refusal");
+    let utf16: Vec<u8> = module().encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(directory.path().join("module.yaml"), utf16).unwrap();
+    std::fs::write(directory.path().join("app.py"), "import fogfun\nclass A(Function, app=app): ...")
+        .unwrap();
+
+    for file in ["module.yaml", "app.py"] {
+        let output = Command::new(FOGFUN).current_dir(&directory).args(["check", file]).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && said.contains("module.yaml: line 1 is not UTF-8"), "{said}");
+    }
+}
+
+#[test]
 fn of_many_unknown_keys_only_the_first_are_described() {
     let keys: String = (0..40_000).map(|number| format!("  key{number}: 1\n")).collect();
     let (code, said) = run(module().replacen("---\n", &format!("{keys}---\n"), 1), &["check"]);

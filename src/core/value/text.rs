@@ -36,6 +36,14 @@ pub fn is_garbled(text: &str) -> bool {
     text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
+/// Refuses UTF-16 without a byte order mark, in which not even the comments can be told from the rest.
+pub fn check_no_nul(text: &str) -> Result<(), NotUtf8> {
+    match text.lines().position(|line| line.contains('\0')) {
+        Some(index) => Err(NotUtf8 { line: index + 1 }),
+        None => Ok(()),
+    }
+}
+
 /// Removes the byte order mark of UTF-8.
 pub fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
