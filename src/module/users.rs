@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::value::text::{NotUtf8, decode, is_garbled};
+use fogfun_core::value::text::{NotUtf8, decode, is_garbled, lines};
 use ring::digest::{SHA256, SHA512, SHA512_OUTPUT_LEN, digest};
 use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512};
 
@@ -69,7 +69,7 @@ impl PasswordFile {
     /// Parses a users file. The error names the invalid line.
     pub fn read(bytes: &[u8]) -> Result<Self, PasswordFileError> {
         let text = decode(bytes);
-        let lines = text.lines().map(str::trim_end).zip(1..).filter(|(text, _)| !text.is_empty());
+        let lines = lines(&text).map(str::trim_end).zip(1..).filter(|(text, _)| !text.is_empty());
         let read_line = |(text, line)| match PasswordFileLine::read(text) {
             _ if !is_comment(text) && is_garbled(text) => Err(NotUtf8 { line }.into()),
             Some(read) => Ok(read),
@@ -312,6 +312,16 @@ mod tests {
 
         let latin_1: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
         assert_eq!(PasswordFile::read(&latin_1), Err(NotUtf8 { line: 1 }.into()));
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_comment_and_a_new_password_keeps_the_other_users() {
+        let text = format!("# The house\n{OF_MOSQUITTO}");
+        let mut users = PasswordFile::read(text.replace('\n', "\r").as_bytes()).unwrap();
+        assert!(users.verified("lamp", "sésame"));
+
+        users.set("ada", "new", PasswordStrength::Random, [1; SALT_BYTES]).unwrap();
+        assert!(users.to_text().starts_with(&text));
     }
 
     #[test]

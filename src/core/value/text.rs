@@ -36,6 +36,11 @@ pub fn is_garbled(text: &str) -> bool {
     text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
+/// Splits a file at LF, CRLF or a lone CR. With `str::lines`, a comment that ends in CR would hide the rest.
+pub fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r'))
+}
+
 /// Refuses UTF-16 without a byte order mark, in which not even the comments can be told from the rest.
 pub fn check_no_nul(text: &str) -> Result<(), NotUtf8> {
     match text.lines().position(|line| line.contains('\0')) {

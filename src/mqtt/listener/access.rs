@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::value::text::{NotUtf8, decode, is_garbled};
+use fogfun_core::value::text::{NotUtf8, decode, is_garbled, lines};
 
 use super::config::ListenerConfig;
 use super::filter_tree::{is_filter, matches, matches_by};
@@ -70,7 +70,7 @@ impl AccessList {
         let text = decode(bytes);
         let mut list = Self::default();
         let mut user = None;
-        for (text, line) in text.lines().map(str::trim).zip(1..) {
+        for (text, line) in lines(&text).map(str::trim).zip(1..) {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
@@ -240,6 +240,13 @@ pattern deny cmnd/%u/reset
         assert_eq!(AccessList::read(&wide), AccessList::read(LIST.as_bytes()));
         let with_latin_1 = [b"# K\xfcche", LIST.as_bytes()].concat();
         assert_eq!(AccessList::read(&with_latin_1), AccessList::read(LIST.as_bytes()));
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_comment() {
+        let saved = format!("# The house\n{LIST}").replace('\n', "\r");
+        assert_eq!(AccessList::read(saved.as_bytes()), AccessList::read(LIST.as_bytes()));
+        assert_eq!(AccessList::read(b"# a\r\n# b\rusers a"), Err(AccessError::Keyword { line: 3 }));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use fogfun_core::value::text::lines;
 use fogfun_document::error::{ErrorCollector, SourceFile};
 use fogfun_document::yaml::{self, Yaml};
 use fogfun_module::Specification;
@@ -71,7 +72,7 @@ pub(crate) fn board_with_newest_users(boards: &[BoardFacts]) -> Option<&BoardFac
 
 /// Whether an access list has a rule that can apply to the user `devices`.
 pub(crate) fn mentions_devices(access_list: &str) -> bool {
-    access_list.lines().any(|line| {
+    lines(access_list).any(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
         matches!(words[..], ["user", DEVICES_USER] | ["pattern", ..])
     })

@@ -9,9 +9,9 @@
 //! ignored. That keeps an outdated folder from bringing back an old password or a removed user. Each change
 //! adds a comment, so the list with the most comments is the newest.
 
-use fogfun_core::value::text::decode;
 use std::collections::BTreeMap;
 
+use fogfun_core::value::text::{decode, lines};
 use fogfun_disk::files::random;
 use fogfun_module::users::{PasswordFile, PasswordStrength};
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,7 +32,7 @@ pub(crate) struct UserList {
 impl UserList {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
         let text = decode(bytes);
-        let lines = text.lines().map(str::trim_end);
+        let lines = lines(&text).map(str::trim_end);
         Self { lines: lines.filter(|line| !line.is_empty()).map(str::to_owned).collect() }
     }
 
@@ -174,6 +174,11 @@ mod tests {
             boards.differences("users", &folder).iter().map(ToString::to_string).collect();
         let kept = "keep    in users: meter (only on the boards)";
         assert_eq!(lines, ["add     in users: door", "change  in users: lamp", kept]);
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_comment() {
+        assert_eq!(users(&list("#mine\rlamp:1\rdoor:1\r")), ["door:1", "lamp:1"]);
     }
 
     #[test]
