@@ -334,6 +334,8 @@ pub(super) fn check_tables_of_spreadsheets(node: &Node) {
     let file = node.write_file("table", "");
     std::fs::write(&file, b"id,note\nHall,Stra\xdfe\n").unwrap();
     expect(node, &format!("state import city/meter {}", file.display()), 1, "line 2 is not UTF-8: save");
+    std::fs::write(&file, b"{\"id\": \"Hall\", \"note\": \"Stra\xdfe\"}\n").unwrap();
+    expect(node, &format!("state import city/meter {}", file.display()), 1, "save the file as UTF-8");
     assert_eq!(export(node, ""), before);
     import(r#"{"id": "Hall", "note": "8.94902E+018"}"#, 0, "changed: note");
     import("id,note\nHall,8.94902E+018\n", 0, "imported: 1 row");

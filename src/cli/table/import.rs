@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::admin::objects::{Class, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::wording::{count, grouped};
-use fogfun_core::value::text::{NotUtf8, decode_whole};
+use fogfun_core::value::text::{NotUtf8, SAVE_AS_UTF_8, decode, decode_whole};
 use fogfun_core::value::{Address, TypeName};
 
 use super::ID;
@@ -74,7 +74,8 @@ fn read(file: &str) -> io::Result<String> {
         return Err(io::Error::other("this is a spreadsheet's own format: save it as CSV"));
     }
     let text = decode_whole(&bytes).map_err(|NotUtf8 { line }| {
-        io::Error::other(format!("line {line} is not UTF-8: save the table as \"CSV UTF-8\""))
+        let remedy = if is_csv(&decode(&bytes)) { "save the table as \"CSV UTF-8\"" } else { SAVE_AS_UTF_8 };
+        io::Error::other(format!("line {line} is not UTF-8: {remedy}"))
     })?;
     Ok(text.into_owned())
 }
