@@ -157,7 +157,8 @@ pub trait FunctionApi {
     fn take_outrun_egress(&mut self) -> Option<OutrunEgress>;
 
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
-    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);
+    /// `cause` tells the operator why the question has failed, and may say more than the answer does.
+    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd, cause: Option<&str>);
 
     /// Whether functions can receive answers to their questions. It is false while the states are being moved
     /// to Flink. The connector gets an `Intake` input whenever this changes.

@@ -220,8 +220,14 @@ impl Egress {
     ) {
         for RemovedRecords { sender, records, failure } in removed {
             for record in records {
-                let text = with_failure(what(&record.1), &record.1, failure.as_ref());
-                self.delete(std::slice::from_ref(&record), RecordOutcome::GivenUp(&text));
+                let reason = what(&record.1);
+                let text = with_failure(reason, &record.1, failure.as_ref());
+                let end = if self.settings.calls_function() && !self.questions.has_own_failure(record.0) {
+                    RecordOutcome::HeldUp { reason, cause: &text }
+                } else {
+                    RecordOutcome::GivenUp(&text)
+                };
+                self.delete(std::slice::from_ref(&record), end);
                 self.dead_letter(vec![record], kind, &text, worker);
             }
             // Count this as a failure of the sender, so that the freed memory does not let it queue more

@@ -5,6 +5,8 @@
 //! - The connector does not time out a question whose request is in flight. The shell ends its request at
 //!   that time, and reports that, so nothing leaves after the failure.
 //! - An answer says `rejected` only if no attempt can have been carried out.
+//! - An asker may show a reason to its client. So the answer of an asked function quotes only the failure of
+//!   the question's own call, and never that of another question.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +30,8 @@ pub(super) struct OpenQuestions {
     /// already.
     recovered: u64,
     start: Instant,
-    /// The answers that the next flush passes to the worker, each with the function that asked.
-    answers: Vec<(Address, RawAnswer, QuestionEnd)>,
+    /// The answers that the next flush passes to the worker.
+    answers: Vec<FinishedQuestion>,
     last_answer: Option<Instant>,
     /// Until this time, a timeout is blamed on too many concurrent requests.
     crowded_until: Instant,
@@ -45,11 +47,21 @@ struct QuestionProgress {
     attempt: Option<Instant>,
     /// Whether the server may have carried out an attempt that has ended.
     is_in_doubt: bool,
+    /// Whether the last attempt has failed after the server may have begun to carry it out.
+    has_own_failure: bool,
     last_status: Option<u16>,
     /// Whether an attempt timed out while the server answered other requests, which suggests an overload.
     is_crowded: bool,
     /// The path to fetch the answer from, if the server has carried out the request and redirected it.
     see_other: Option<Secret>,
+}
+
+struct FinishedQuestion {
+    asker: Address,
+    answer: RawAnswer,
+    meaning: QuestionEnd,
+    /// Why the question has failed, for the operator.
+    cause: Option<String>,
 }
 
 /// How a record left its sender's queue.
@@ -59,6 +71,11 @@ pub(super) enum RecordOutcome<'a> {
     Refused(&'a RequestFailure, Option<&'a Reply>),
     /// The egress gave up the record before the server accepted or refused it. The text says why.
     GivenUp(&'a str),
+    /// The egress gave up a question that other failures held up. Only the operator is told the `cause`.
+    HeldUp {
+        reason: &'a str,
+        cause: &'a str,
+    },
     /// The question waited so long for its turn that it is not sent.
     TooLate,
 }
@@ -89,6 +106,7 @@ impl OpenQuestions {
             queued: now,
             attempt: None,
             is_in_doubt,
+            has_own_failure: false,
             last_status: None,
             is_crowded: false,
             see_other: None,
@@ -128,6 +146,7 @@ impl OpenQuestions {
             return self.times.on_answer(now, took);
         };
         progress.is_in_doubt |= failure.may_have_effect;
+        progress.has_own_failure = failure.may_have_effect;
         progress.last_status = failure.status.or(progress.last_status);
         // A failure that will be retried says little about how long an answer takes.
         if failure.cause.ends_question() {
@@ -156,7 +175,7 @@ impl OpenQuestions {
         let (mut answer, reply) = match end {
             RecordOutcome::Taken(reply) => (question.answer(), reply),
             RecordOutcome::Refused(failure, reply) => (failed(&failure.text), reply),
-            RecordOutcome::GivenUp(reason) => (failed(reason), None),
+            RecordOutcome::GivenUp(reason) | RecordOutcome::HeldUp { reason, .. } => (failed(reason), None),
             RecordOutcome::TooLate => (failed(TOO_LATE), None),
         };
         if let Some(reply) = reply {
@@ -181,13 +200,22 @@ impl OpenQuestions {
             _ => QuestionEnd::Unanswered,
         };
 
-        self.answers.push((asker, answer, meaning));
+        let cause = match end {
+            RecordOutcome::HeldUp { cause, .. } => Some(cause.to_owned()),
+            _ => answer.failure.clone(),
+        };
+        self.answers.push(FinishedQuestion { asker, answer, meaning, cause });
     }
 
     pub(super) fn flush(&mut self, worker: &mut dyn WorkerApi) {
-        for (asker, answer, meaning) in self.answers.drain(..) {
-            worker.functions().answer(asker, &answer, meaning);
+        for FinishedQuestion { asker, answer, meaning, cause } in self.answers.drain(..) {
+            worker.functions().answer(asker, &answer, meaning, cause.as_deref());
         }
+    }
+
+    /// Whether the record is a question whose last attempt has failed, and may have reached the server.
+    pub(super) fn has_own_failure(&self, number: u64) -> bool {
+        self.open.get(&number).is_some_and(|progress| progress.has_own_failure)
     }
 
     /// Whether the record is a question whose request is in flight.

@@ -117,6 +117,7 @@ impl FunctionApi for Recorded {
         _: fogfun_core::value::Address,
         _: &fogfun_core::value::question::RawAnswer,
         _: fogfun_core::admin::questions::QuestionEnd,
+        _: Option<&str>,
     ) {
         unreachable!()
     }

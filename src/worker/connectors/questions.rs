@@ -196,10 +196,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         };
         let Some(question) = Question::from_value(&message.value) else { return false };
         let answer = question.answer().rejected(reason);
-        self.send_answer(now, from, [asked.clone(), asker.clone()], &answer, QuestionEnd::Unanswered);
+        let addresses = [asked.clone(), asker.clone()];
+        self.send_answer(now, from, addresses, &answer, QuestionEnd::Unanswered, answer.failure.as_deref());
         true
     }
 
+    /// `reason` is what `status` reports of a failure.
     pub(super) fn send_answer(
         &mut self,
         now: Instant,
@@ -207,6 +209,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         [asked, asker]: [Address; 2],
         answer: &RawAnswer,
         end: QuestionEnd,
+        reason: Option<&str>,
     ) {
         if answer.failure.is_some() {
             self.outputs.count(Counter::QuestionsFailed);
@@ -222,7 +225,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             QuestionEnd::Overload => Some(QuestionFailure::Overload),
         };
         let is_crowded = end == QuestionEnd::Crowded;
-        match cause.zip(answer.failure.as_ref()) {
+        match cause.zip(reason) {
             Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason, is_crowded),
             None => self.connectors.failures.on_service_works(name),
         }

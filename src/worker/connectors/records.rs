@@ -384,17 +384,17 @@ impl<B: BaseRead, N: InvocationMonitor> FunctionApi for ConnectorContext<'_, B, 
         Some(OutrunEgress { index, name: slots[index].config.name().clone() })
     }
 
-    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd) {
+    fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd, cause: Option<&str>) {
         let slot = &mut self.worker.connectors.slots[self.index];
         if end != QuestionEnd::Ordinary
-            && let Some(reason) = &answer.failure
+            && let Some(reason) = cause
         {
             slot.outcomes.refuse(self.now, 1, reason);
         }
         let home = slot.home();
         let group = home.key_group;
         let egress = home.address.clone();
-        self.worker.send_answer(self.now, group, [egress, asker], answer, end);
+        self.worker.send_answer(self.now, group, [egress, asker], answer, end, cause);
     }
 
     fn takes_answers(&self) -> bool {

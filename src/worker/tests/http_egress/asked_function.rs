@@ -158,6 +158,30 @@ fn a_refusal_is_a_rejection_unless_an_earlier_attempt_or_a_restart_leaves_doubt(
 }
 
 #[test]
+fn only_status_quotes_the_failure_that_kept_a_question_from_being_called() {
+    let unsent = QuestionCallEnd::Unsent("the program is starting".to_owned());
+    for (end, questions, cause) in [
+        (raised(), &[("a", "patient"), ("a", "hasty")][..], "the database is down"),
+        (busy(), &[("a", "hasty")], "test/a/stuck"),
+        (unsent, &[("a", "hasty")], "the program is starting"),
+    ] {
+        let mut rig = rig("");
+        let mut calls = rig.ask(questions);
+        for _ in 0..50 {
+            if let Some(call) = calls.pop() {
+                rig.end_call(&call, end.clone());
+            }
+            calls = rig.calls_after(100);
+        }
+
+        assert_eq!(rig.heard("a"), ["hasty rejected: the timeout has passed"]);
+        let failed = rig.sentences().into_iter().find(|it| it.starts_with("questions-failing")).unwrap();
+        assert!(failed.contains(cause), "{failed}");
+        assert!(rig.bench.events_of("http-retry")[0].contains(cause));
+    }
+}
+
+#[test]
 fn a_rejection_raises_no_alarm() {
     let mut rig = rig("");
     for _ in 0..50 {
@@ -194,11 +218,8 @@ fn a_hanging_call_fails_in_doubt_and_a_question_behind_it_is_rejected() {
         }
         calls = rig.calls_after(1_000);
     }
-    let heard = rig.heard("c");
-    assert!(
-        heard[0].starts_with("patient rejected: ") && heard[0].contains("the function is busy"),
-        "{heard:?}"
-    );
+    assert_eq!(rig.heard("c"), ["patient rejected: too little time is left for a retry"]);
+    assert!(rig.sentences().concat().contains("the function is busy: its call for test/a/stuck"));
 }
 
 #[test]
