@@ -53,6 +53,8 @@ pub enum QuestionEnd {
     Crowded,
     /// The question waited too long in the queue before it could be sent.
     Overload,
+    /// An asked function returned a value of a wrong type, or too large a value.
+    Unread,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]

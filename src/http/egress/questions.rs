@@ -193,6 +193,7 @@ impl OpenQuestions {
             }
             RecordOutcome::TooLate => QuestionEnd::Overload,
             _ if answer.failure.is_none() => QuestionEnd::Ordinary,
+            RecordOutcome::Taken(Some(reply)) if reply.is_of_function() => QuestionEnd::Unread,
             _ if progress.is_crowded => match self.last_crowded.replace(asker.clone()) {
                 Some(last) if last != asker => QuestionEnd::Crowded,
                 _ => QuestionEnd::Unanswered,

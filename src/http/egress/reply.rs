@@ -44,6 +44,10 @@ impl Reply {
         Self { status: None, charset: None, body: json }
     }
 
+    pub(super) fn is_of_function(&self) -> bool {
+        self.status.is_none()
+    }
+
     /// Adds the status and the body to an answer. A body that cannot be read is a failure.
     pub(super) fn add_to(&self, mut answer: RawAnswer, format: AnswerFormat) -> RawAnswer {
         answer.status = self.status.map(|status| status.as_u16());

@@ -145,8 +145,7 @@ impl Connectors {
             outputs.count(Counter::QuestionsFailed);
             (QuestionFailure::Unanswered, format!("could not answer a question: {reason}"))
         } else {
-            let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
-            (QuestionFailure::Unread, text)
+            (QuestionFailure::Unread, describe_unread(asked, reason))
         };
         outputs.event(AlarmKind::QuestionsFailing, EventText::from_address(asker, &text));
         self.failures.add(now, asked, cause, reason, false);
@@ -223,7 +222,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             QuestionEnd::Ordinary | QuestionEnd::Refused => None,
             QuestionEnd::Unanswered | QuestionEnd::Crowded => Some(QuestionFailure::Unanswered),
             QuestionEnd::Overload => Some(QuestionFailure::Overload),
+            QuestionEnd::Unread => Some(QuestionFailure::Unread),
         };
+        if end == QuestionEnd::Unread
+            && let Some(reason) = reason
+        {
+            let text = describe_unread(name, reason);
+            self.outputs.event(AlarmKind::QuestionsFailing, EventText::from_address(&asker, &text));
+        }
         let is_crowded = end == QuestionEnd::Crowded;
         match cause.zip(reason) {
             Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason, is_crowded),
@@ -234,6 +240,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.epochs.add_dirty(credit_of(&message) as usize);
         self.send(now, from, message);
     }
+}
+
+fn describe_unread(asked: &str, reason: &str) -> String {
+    format!("could not read an answer from `{asked}`, so the question failed: {reason}")
 }
 
 /// Completes an answer from the timer of its question, before the answer enters a mailbox. The timer is on

@@ -245,6 +245,29 @@ fn an_unfit_answer_fails_in_doubt_and_is_not_repeated() {
 }
 
 #[test]
+fn an_unfit_answer_is_logged_and_a_good_one_does_not_clear_its_notice() {
+    let wrong = QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer("it must be a text".to_owned()));
+    for (end, words) in
+        [(wrong, "it must be a text"), (returned(&"a".repeat(BODY_BYTES_MAX)), "ask for less")]
+    {
+        let mut rig = rig("");
+        let first = rig.ask(&[("a", "1"), ("b", "2")]);
+        let second = rig.end_call(&first[0], end);
+        rig.end_call(&second[0], returned("Bob"));
+        assert_eq!(rig.heard("b"), ["2 Bob"]);
+
+        let notice = rig.sentences().concat();
+        assert!(
+            notice.starts_with("questions-failing An answer from test/web could not be read"),
+            "{notice}"
+        );
+        assert!(notice.contains(words) && notice.contains("Correct the type"), "{notice}");
+        let log = rig.bench.events_of("questions-failing");
+        assert!(log.len() == 1 && log[0].contains(words), "{log:?}");
+    }
+}
+
+#[test]
 fn an_answer_that_a_crash_has_undone_is_asked_for_again() {
     let mut rig = rig("");
     let first = rig.ask(&[("a", "1")]);
