@@ -113,7 +113,7 @@ async fn ask(
     if let Some(operation) = application.operations.get(&config.function) {
         return match run_operation(Arc::clone(operation), argument).await {
             Ok(value) => end_with(Some(value)),
-            Err(error) => QuestionCallEnd::Failed(printable(error.to_string().as_bytes())),
+            Err(error) => QuestionCallEnd::Raised(printable(error.to_string().as_bytes())),
         };
     }
     let (outcome, retry) =
@@ -133,6 +133,9 @@ fn end_of(outcome: &CallOutcome, retry: &RetryPolicy) -> QuestionCallEnd {
         }
         _ => match reply_in(outcome, retry) {
             Ok(reply) => end_with(egress_value(&reply)),
+            Err(text) if matches!(outcome, CallOutcome::Answered { status: 500, .. }) => {
+                QuestionCallEnd::Raised(text)
+            }
             Err(text) => QuestionCallEnd::Failed(text),
         },
     }
@@ -154,7 +157,9 @@ fn show(egress: &TypeName, call: &QuestionCall, end: &QuestionCallEnd) {
         }
         QuestionCallEnd::Verdict(FunctionVerdict::UnfitQuestion(text) | FunctionVerdict::Busy(text))
         | QuestionCallEnd::Unsent(text) => format!("not called: {}", printable(text.as_bytes())),
-        QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer(text)) | QuestionCallEnd::Failed(text) => {
+        QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer(text))
+        | QuestionCallEnd::Raised(text)
+        | QuestionCallEnd::Failed(text) => {
             format!("failed: {}", printable(text.as_bytes()))
         }
         QuestionCallEnd::TimedOut => "no answer".to_owned(),

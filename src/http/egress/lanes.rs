@@ -13,6 +13,9 @@
 //! Lanes that retry a failed request wait in a separate queue. The two queues take turns, and retries leave
 //! one connection free. So the wait of a healthy sender does not grow with the number of stuck senders.
 //!
+//! An error of an asked function slows only the retries, so that a healthy id does not wait for a pause after
+//! each id that raises. That is no busy loop, because each question has only one first attempt.
+//!
 //! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server accepts a
 //! request of another sender in the meantime, and afterwards refuses this sender again.
 //!
@@ -49,6 +52,8 @@ pub(super) struct SenderLanes {
     /// them.
     abandoned: Vec<u64>,
     pace: RequestPacer,
+    /// Spaces the retries while an asked function raises errors.
+    retry_pace: RequestPacer,
     /// The number of requests that have started, and the number that the server has accepted.
     started: u64,
     taken: u64,
@@ -127,6 +132,8 @@ struct RequestAttempt {
     /// The egress's pause and the number of accepted requests when this attempt started.
     pause: Duration,
     taken: u64,
+    /// The pause between retries when this attempt started, if it is a retry.
+    retry_pause: Option<Duration>,
 }
 
 /// The time limit of a question.
@@ -198,6 +205,7 @@ impl SenderLanes {
             renewals: PermitRenewer::default(),
             abandoned: Vec::new(),
             pace,
+            retry_pace: RequestPacer::new(Duration::MIN, true),
             started: 0,
             taken: 0,
             refused: 0,
@@ -244,6 +252,7 @@ impl SenderLanes {
         self.was_repeat = is_repeat;
         self.started += 1;
         let pause = self.pace.on_start(now);
+        let retry_pause = if is_repeat { Some(self.retry_pace.on_start(now)) } else { None };
         let attempt = RequestAttempt {
             sender,
             place: InFlightPermit::new(now),
@@ -251,6 +260,7 @@ impl SenderLanes {
             deadline,
             pause,
             taken: self.taken,
+            retry_pause,
         };
         self.in_flight.insert(self.started, attempt);
         self.started
@@ -296,7 +306,8 @@ impl SenderLanes {
             return None;
         }
         let repeats = self.in_flight.values().filter(|attempt| attempt.is_repeat);
-        self.places.free_at(repeats.map(|attempt| attempt.place), 1)
+        let free_at = self.places.free_at(repeats.map(|attempt| attempt.place), 1)?;
+        Some(free_at.max(self.retry_pace.next_start()))
     }
 
     /// Puts a lane back at the end of the ready queue that it came from.
@@ -399,6 +410,7 @@ impl SenderLanes {
 
         let finished: Vec<_> = lane.records.drain(..count).collect();
         self.pace.on_progress(now);
+        self.retry_pace.on_progress(now);
         self.unreachable = None;
         self.go_on(attempt.sender, &finished);
         finished
@@ -472,7 +484,7 @@ impl SenderLanes {
     }
 
     fn on_failure(&mut self, now: Instant, attempt: RequestAttempt, failure: &RequestFailure) {
-        self.pace.on_failure(now, attempt.pause, failure);
+        self.slow_down(now, &attempt, failure);
         if failure.cause == FailureCause::Unreachable {
             self.unreachable = Some(failure.text.clone());
             return self.requeue(attempt.sender, attempt.is_repeat);
@@ -514,6 +526,18 @@ impl SenderLanes {
             streak.has_hurried = true;
         }
         self.resting.insert((now + rest, attempt.sender));
+    }
+
+    fn slow_down(&mut self, now: Instant, attempt: &RequestAttempt, failure: &RequestFailure) {
+        if failure.cause != FailureCause::Raised {
+            return self.pace.on_failure(now, attempt.pause, failure);
+        }
+
+        // The function has run, so its program works.
+        self.pace.on_progress(now);
+        if let Some(pause) = attempt.retry_pause {
+            self.retry_pace.on_failure(now, pause, failure);
+        }
     }
 
     /// Whether records are delayed by a retry, a search for bad points or rate limiting, and not only by the

@@ -57,6 +57,8 @@ pub enum FailureCause {
     Busy,
     /// 408, 425 or another 5xx.
     Failing,
+    /// An asked function has raised an error, which may concern only this question.
+    Raised,
     /// 303, unless it leads to a login: the server has carried out the request (RFC 9110, 15.4.4).
     SeeOther,
     /// Most redirects, or a success that does not fit `delivered`: the egress's settings are wrong.

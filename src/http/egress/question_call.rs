@@ -32,7 +32,9 @@ pub struct QuestionCall {
 #[derive(Clone, Debug)]
 pub enum QuestionCallEnd {
     Verdict(FunctionVerdict),
-    /// The function has raised an error, or its process has ended or has not replied in time.
+    /// The function has raised an error, and its process can take the next call.
+    Raised(String),
+    /// The function's process has ended, or has given no valid reply in time.
     Failed(String),
     /// No process has got the call.
     Unsent(String),
@@ -79,6 +81,9 @@ impl QuestionCall {
                     Err(failure(FailureCause::Failing, format!("the function is busy: {text}")))
                 }
             },
+            QuestionCallEnd::Raised(text) => {
+                Err(in_doubt(FailureCause::Raised, format!("the call of the function failed: {text}")))
+            }
             QuestionCallEnd::Failed(text) => {
                 Err(in_doubt(FailureCause::Failing, format!("the call of the function failed: {text}")))
             }

@@ -100,7 +100,7 @@ impl Simulation {
     fn run_asked_function(&mut self, call: &QuestionCall) -> QuestionCallEnd {
         let fails = self.chance(self.plan.faults.endpoint_fails_one_in);
         if fails && self.random.bool() {
-            return QuestionCallEnd::Failed("the server is down".to_owned());
+            return QuestionCallEnd::Raised("the server is down".to_owned());
         }
 
         let Ok(text) = serde_json::from_str::<String>(call.argument.value.get()) else {

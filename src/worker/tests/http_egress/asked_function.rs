@@ -50,6 +50,31 @@ impl Rig {
         self.calls_after(0)
     }
 
+    /// Ends each call of the next `milliseconds` at once with `end`, and returns all these calls.
+    fn fail_calls(
+        &mut self,
+        mut calls: Vec<QuestionCall>,
+        milliseconds: u64,
+        end: &QuestionCallEnd,
+    ) -> Vec<QuestionCall> {
+        let mut ended = Vec::new();
+        for _ in 0..milliseconds / 10 {
+            calls.extend(self.calls_after(10));
+            while let Some(call) = calls.pop() {
+                calls.extend(self.end_call(&call, end.clone()));
+                ended.push(call);
+                assert!(ended.len() < 1_000, "the calls are repeated without a pause");
+            }
+        }
+        ended
+    }
+
+    /// Has `count` ids ask once, and returns the calls that start.
+    fn ask_from_many(&mut self, count: usize) -> Vec<QuestionCall> {
+        let ids: Vec<_> = (0..count).map(|number| format!("many{number}")).collect();
+        self.ask(&ids.iter().map(|id| (id.as_str(), "1")).collect::<Vec<_>>())
+    }
+
     /// The text and the advice of each alarm that names the egress. None may speak of HTTP or dead letters.
     fn sentences(&mut self) -> Vec<String> {
         let node = json!({ "serving": true, "runtime_ms": self.bench.now.as_millis() });
@@ -77,7 +102,7 @@ fn busy() -> QuestionCallEnd {
 }
 
 fn raised() -> QuestionCallEnd {
-    QuestionCallEnd::Failed("the database is down".to_owned())
+    QuestionCallEnd::Raised("the database is down".to_owned())
 }
 
 fn asked(calls: &[QuestionCall]) -> Vec<String> {
@@ -110,6 +135,45 @@ fn an_ids_questions_keep_their_order_while_other_ids_pass_a_failing_one() {
     let again = rig.calls_after(1_000);
     assert_eq!((again.len(), &again[0].argument.key), (1, &calls[0].argument.key));
     assert_eq!(asked(&rig.end_call(&again[0], returned("Ada"))), [r#"a "2""#]);
+}
+
+#[test]
+fn a_first_attempt_does_not_wait_for_ids_that_raise_even_after_a_restart() {
+    let mut rig = rig("");
+    let calls = rig.ask_from_many(30);
+    assert_eq!(rig.fail_calls(calls, 10, &raised()).len(), 30);
+
+    rig.bench.restart(1);
+    assert_eq!(rig.fail_calls(Vec::new(), 10, &raised()).len(), 30);
+    rig.fail_calls(Vec::new(), 3_000, &raised());
+    assert_eq!(asked(&rig.ask(&[("healthy", "2")])), [r#"healthy "2""#]);
+}
+
+#[test]
+fn in_an_outage_the_retries_are_paced_and_new_questions_do_not_starve_them() {
+    let mut rig = rig("");
+    let calls = rig.ask_from_many(30);
+    rig.fail_calls(calls, 2_000, &raised());
+
+    let mut calls = Vec::new();
+    for number in 0..20 {
+        let first = rig.ask(&[(&format!("new{number}"), "1")]);
+        calls.extend(rig.fail_calls(first, 100, &raised()));
+    }
+    // Two seconds have room for eight retries.
+    assert!((27..=29).contains(&calls.len()), "{:?}", asked(&calls));
+}
+
+#[test]
+fn first_attempts_are_paced_by_the_rate_and_while_the_program_fails() {
+    let unsent = QuestionCallEnd::Unsent("the program is starting".to_owned());
+    let exited = QuestionCallEnd::Failed("the connection broke".to_owned());
+    for (keys, end) in [("", unsent), ("", exited), ("", busy()), ("rate: 4/s", raised())] {
+        let mut rig = rig(keys);
+        let calls = rig.ask_from_many(30);
+        let calls = rig.fail_calls(calls, 2_000, &end);
+        assert!((7..=13).contains(&calls.len()), "{end:?}: {}", calls.len());
+    }
 }
 
 #[test]
