@@ -139,7 +139,7 @@ explain! {
              not catching up. Raise the egress's `rate` or `requestsMax` (`requests_max` in Python and \
              Rust), the listener's `inFlightMax` or Mosquitto's `max_inflight_messages`, or make the \
              receiver faster. A slow call of [a function with an answer](python.md#functions-with-an-answer) \
-             raises this alarm after 5 s, if it holds up other callers.";
+             raises this alarm after 5 s if it holds up other callers, and otherwise after 30 s.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Fix other alarms first.";

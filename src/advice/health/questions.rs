@@ -81,8 +81,8 @@ const OF_OVERLOADED_FUNCTION: &str = "The function was not called, and the calle
     or ask with a longer timeout. Or raise `requests_max`; the calls must then share no connection. This notice \
     clears after an hour.";
 pub(super) const OF_SLOW_ASKED_FUNCTION: &str = "Each question waits until its timeout. Make the function faster, \
-    and set timeouts in it. Or raise `requests_max`, so that calls for different ids run together. The calls \
-    must then share no connection. If the output has a `rate`, raise that too.";
+    and set timeouts in it. If other callers wait, raise `requests_max`, so that calls for different ids run \
+    together. The calls must then share no connection. If the output has a `rate`, raise that too.";
 const OF_LIMIT: &str = "The callers continued without an answer. The asked object had reached FogFun's limit \
     on its own open questions, so it did not pass these on. Let it keep an answer in a field instead of asking \
     each time, or spread the questions over more ids. This notice clears after an hour.";

@@ -358,28 +358,32 @@ impl Egress {
         })
     }
 
-    /// Reports a slow call of an asked function, behind which other senders wait.
+    /// Reports a call of an asked function that seems to hang, or a slow one behind which other senders wait.
     fn slow_call(&self) -> Option<ConnectorProblem> {
         let began = self.lanes.oldest_start().filter(|began| *began + SLOW_CALL <= self.now)?;
-        let running = self.lanes.in_flight().len();
-        let waiting = self.lanes.all_records().len() - running;
-        if running < self.settings.places.count() || waiting == 0 {
-            return None;
-        }
         let Some(SenderKey::Caller(Some(asker))) = self.lanes.in_flight().next() else {
             unreachable!("a question has an asker")
         };
-        let others = count(waiting as u64, "other caller");
-        Some(ConnectorProblem {
-            kind: AlarmKind::ResultsLate.into(),
-            text: format!("the slow call for {asker} holds up {others}"),
-            since_ms: began.as_millis(),
-        })
+
+        let running = self.lanes.in_flight().len();
+        let waiting = self.lanes.all_records().len() - running;
+        let text = if running >= self.settings.places.count() && waiting > 0 {
+            format!("the slow call for {asker} holds up {}", count(waiting as u64, "other caller"))
+        } else if began + HUNG_CALL <= self.now {
+            format!("the call for {asker} has not returned within {} s", HUNG_CALL.as_secs())
+        } else {
+            return None;
+        };
+        Some(ConnectorProblem { kind: AlarmKind::ResultsLate.into(), text, since_ms: began.as_millis() })
     }
 
-    /// When the oldest running call of an asked function begins to count as slow.
+    /// When the oldest running call of an asked function next begins to count as slow or as hung.
     fn slow_at(&self) -> Option<Instant> {
-        if self.settings.calls_function() { Some(self.lanes.oldest_start()? + SLOW_CALL) } else { None }
+        if !self.settings.calls_function() {
+            return None;
+        }
+        let began = self.lanes.oldest_start()?;
+        [began + SLOW_CALL, began + HUNG_CALL].into_iter().find(|at| self.now < *at)
     }
 
     /// Returns up to two problems: the longest-lasting failure that needs the operator, and the
@@ -646,3 +650,6 @@ fn times_key(settings: &LaneSettings) -> Key<'_> {
 /// How long a call of an asked function may hold up other callers before `status` reports it. A failing
 /// request is reported after the same time.
 const SLOW_CALL: Duration = Duration::from_secs(5);
+/// How long any call of an asked function may run before `status` reports it. An output without an answer has
+/// the same default `timeout`.
+const HUNG_CALL: Duration = Duration::from_secs(30);

@@ -287,11 +287,21 @@ fn a_hanging_call_fails_in_doubt_and_a_question_behind_it_is_rejected() {
 }
 
 #[test]
-fn a_slow_call_that_holds_up_no_other_caller_raises_no_alarm() {
-    let mut rig = rig("");
-    rig.ask(&[("a", "patient")]);
-    rig.calls_after(300_000);
-    assert_eq!(rig.sentences(), [""; 0]);
+fn a_slow_call_that_holds_up_no_other_caller_is_reported_after_30_seconds() {
+    for keys in ["", "requestsMax: 8"] {
+        let mut rig = rig(keys);
+        let calls = rig.ask(&[("a", "patient")]);
+        rig.calls_after(29_000);
+        assert_eq!(rig.sentences(), [""; 0]);
+
+        rig.calls_after(1_000);
+        let sentences = rig.sentences();
+        let text = "results-late test/web: the call for test/a/a has not returned within 30 s";
+        assert!(sentences.len() == 1 && sentences[0].starts_with(text), "{sentences:?}");
+
+        rig.end_call(&calls[0], returned("Ada"));
+        assert_eq!(rig.sentences(), [""; 0]);
+    }
 }
 
 #[test]
