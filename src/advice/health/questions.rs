@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
+use fogfun_core::admin::sentences::{delivery_error, is_ended_by_operator};
 
 use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
@@ -23,7 +24,7 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
         };
         let is_function = status.connectors().any(|it| it.name == *asked && it.asks_function());
         let advice = match cause {
-            QuestionFailure::Unanswered if is_function => OF_FAILED_FUNCTION,
+            QuestionFailure::Unanswered if is_function => advice_for_function(&failed.reason),
             QuestionFailure::Overload if is_function => OF_OVERLOADED_FUNCTION,
             QuestionFailure::Unanswered if is_at_limit(failed) => OF_LIMIT,
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
@@ -41,6 +42,16 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
     }
     problems.extend(check_late_answers(status));
     problems
+}
+
+fn advice_for_function(reason: &str) -> &'static str {
+    if is_ended_by_operator(reason) {
+        OF_GIVEN_UP
+    } else if delivery_error(reason).is_some() {
+        OF_FAILED_FUNCTION
+    } else {
+        OF_UNANSWERED_FUNCTION
+    }
 }
 
 /// Whether the asked object has reached a limit on its own open questions. The worker counts that like any
@@ -74,12 +85,17 @@ const OF_FAILED: &str = "The callers continued without an answer, and `fogfun wh
     the service or the function. This notice clears after an hour, or when the service answers again.";
 const OF_FAILED_ON_FLINK: &str = "The callers continued without an answer. Fix the service or the function. \
     This notice clears after an hour, or when the service answers again.";
-const OF_FAILED_FUNCTION: &str = "The callers continued without an answer. Fix the function, and set timeouts \
-    in it. If callers wait behind a slow call, raise `requests_max`; the calls must then share no connection. \
-    This notice clears after an hour, or when the function answers again.";
+const OF_GIVEN_UP: &str = "The callers continued without an answer. This notice clears after an hour, or when \
+    the function answers again.";
+const OF_FAILED_FUNCTION: &str = "The callers continued without an answer. Fix the cause of this error. This \
+    notice clears after an hour, or when the function answers again.";
+const OF_UNANSWERED_FUNCTION: &str = "The callers continued without an answer. If calls hang, set timeouts in \
+    the function. If callers wait behind a slow call, raise `requests_max`; the calls must then share no \
+    connection. If the output has a `rate`, raise it, or ask less often. This notice clears after an hour, or \
+    when the function answers again.";
 const OF_OVERLOADED_FUNCTION: &str = "The function was not called, and the callers were told so. Make it faster, \
-    or ask with a longer timeout. Or raise `requests_max`; the calls must then share no connection. This notice \
-    clears after an hour.";
+    or ask with a longer timeout. Or raise `requests_max`; the calls must then share no connection. If the \
+    output has a `rate`, raise that too. This notice clears after an hour.";
 pub(super) const OF_SLOW_ASKED_FUNCTION: &str = "Each question waits until its timeout. Make the function faster, \
     and set timeouts in it. If other callers wait, raise `requests_max`, so that calls for different ids run \
     together. The calls must then share no connection. If the output has a `rate`, raise that too.";

@@ -70,6 +70,11 @@ pub fn delivery_error(reason: &str) -> Option<&str> {
     introductions.iter().find_map(|words| Some(reason.split_once(words)?.1))
 }
 
+/// Whether a question has failed because of `dlq add` or `messages drop`.
+pub fn is_ended_by_operator(reason: &str) -> bool {
+    ["the operator gave it up", "the operator dropped it"].iter().any(|words| reason.starts_with(words))
+}
+
 /// Returns what `reason` says of the status of an HTTP response. `None` if it is not about a response.
 pub fn without_response_body(reason: &str) -> Option<&str> {
     let status = reason.split_once(": ").map_or(reason, |(status, _)| status);

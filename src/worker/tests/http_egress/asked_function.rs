@@ -375,6 +375,32 @@ fn the_operator_can_fail_a_question_without_a_dead_letter() {
 }
 
 #[test]
+fn the_advice_for_a_failed_question_fits_its_reason() {
+    let notice =
+        |rig: &mut Rig| rig.sentences().into_iter().find(|it| it.starts_with("questions-failing")).unwrap();
+
+    let mut raising = rig("");
+    let calls = raising.ask(&[("a", "hasty")]);
+    raising.fail_calls(calls, 5_000, &raised());
+    let text = notice(&mut raising);
+    assert!(text.contains("Fix the cause") && !text.contains("requests_max"), "{text}");
+
+    let mut given_up = rig("");
+    let calls = given_up.ask(&[("a", "1")]);
+    given_up.end_call(&calls[0], raised());
+    given_up.set_aside();
+    let text = notice(&mut given_up);
+    assert!(!text.contains("Fix") && !text.contains("requests_max"), "{text}");
+
+    let mut limited = rig("rate: 1/min");
+    let calls = limited.ask(&[("a", "1"), ("b", "hasty")]);
+    limited.end_call(&calls[0], returned("Ada"));
+    limited.calls_after(5_000);
+    let text = notice(&mut limited);
+    assert!(text.contains("`rate`") && text.contains("`requests_max`"), "{text}");
+}
+
+#[test]
 fn only_a_question_without_placeholders_reaches_the_function() {
     let mut rig = rig("");
     assert!(rig.ask(&[("a", "plain"), ("a", "token")]).is_empty());
