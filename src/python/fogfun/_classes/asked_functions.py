@@ -38,7 +38,7 @@ _REASON_CHARACTERS_MAX = 2000
 
 
 def check_parameter(receiver: Receiver) -> None:
-    """Refuses a function that expects the plain value, or a list as without `answer`."""
+    """Refuses a function that expects one `Delivery` without `answer`, or anything else with `answer`."""
     place = Place()
     try:
         first = next(iter(signature(receiver.function).parameters.values()))
@@ -47,7 +47,14 @@ def check_parameter(receiver: Receiver) -> None:
     except Exception:
         # A built-in function may have no signature, and the file may define the type after the class.
         return
-    if hint is not first.empty and (get_origin(hint) or hint) is not Delivery:
+
+    takes_one = (get_origin(hint) or hint) is Delivery
+    if receiver.answer is None and takes_one:
+        raise place.error(
+            f"without `answer`, `{receiver.name}` gets a list: write `{first.name}: list[Delivery[…]]`."
+            " To ask this function, give its `Output` an `answer=TYPE`"
+        )
+    if receiver.answer is not None and not takes_one and hint is not first.empty:
         raise place.error(
             f"with `answer`, `{receiver.name}` gets one delivery: write `{first.name}: Delivery[…]`, and read"
             f" `{first.name}.value`"

@@ -385,6 +385,7 @@ class FunctionEgress(Egress):
     """What an `Output` to a function declares. Its values keep their types, as those of fields do."""
 
     def __init__(self, receiver: Receiver, keys: dict[str, Any]) -> None:
+        check_parameter(receiver)
         super().__init__("", receiver.type, None, receiver.name, None, keys)
         self.to = receiver.name
         self.receiver = receiver
@@ -427,10 +428,6 @@ class AskedFunction(FunctionEgress):
     """What an `Output` to a function with an `answer` declares. Its answers keep their types too."""
 
     answer_codec: Codec
-
-    def __init__(self, receiver: Receiver, keys: dict[str, Any]) -> None:
-        check_parameter(receiver)
-        super().__init__(receiver, keys)
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
         super()._bind(namespace, attribute, codec)

@@ -100,7 +100,7 @@ class Declarations(unittest.TestCase):
             (f"{OUTPUT}; other = {OUTPUT[:-1]}, requests_max=2)", "differs from the one at"),
         ]:
             with self.subTest(output), self.assertRaisesRegex(DeclarationError, f":14: .*{words}"):
-                wiring(load(APP, (OUTPUT, output)), "app.py")
+                wiring(load(APP, (OUTPUT, output), ("day: Delivery[date]", "day")), "app.py")
 
     def test_the_parameter_is_a_delivery_or_has_no_annotation(self) -> None:
         for postponed in (False, True):
@@ -109,6 +109,15 @@ class Declarations(unittest.TestCase):
             for parameter in ("day: date", "day: list[Delivery[date]]"):
                 with self.assertRaisesRegex(DeclarationError, "gets one delivery: write `day: Delivery"):
                     load(APP, ("day: Delivery[date]", parameter), postponed=postponed)
+
+    def test_a_function_of_one_delivery_needs_an_answer(self) -> None:
+        forgotten = (OUTPUT, "Output(find, date)")
+        for postponed in (False, True):
+            for parameter in ("day", "day: list[Delivery[date]]", "day: 'list[Delivery[DefinedLater]]'"):
+                load(APP, forgotten, ("day: Delivery[date]", parameter), postponed=postponed)
+            for parameter in ("day: Delivery", "day: Delivery[date]"):
+                with self.assertRaisesRegex(DeclarationError, ":14: without `answer`, `find` gets a list"):
+                    load(APP, forgotten, ("day: Delivery[date]", parameter), postponed=postponed)
 
 
 class Verdicts(unittest.TestCase):
