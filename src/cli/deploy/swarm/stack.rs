@@ -17,6 +17,8 @@ use crate::cli::deploy::settings::DeploySettings;
 pub(crate) const IMAGE_OF_MOSQUITTO: &str = "eclipse-mosquitto:2.0.18";
 pub(crate) const PORT_OF_MOSQUITTO: u16 = 1883;
 /// Mosquitto's configuration files, each as its Docker config name, its path in the bundle, and its text.
+///
+/// Any change in these files, even in a comment, restarts the stack's Mosquitto at the next upgrade.
 pub(crate) const MOSQUITTO_CONFIGS: [(&str, &str, &str); 3] = [
     ("mosquitto", "mosquitto/container.conf", include_str!("../../../../cross/mosquitto/container.conf")),
     ("mosquitto-fogfun", "mosquitto/fogfun.conf", include_str!("../../../../cross/mosquitto/fogfun.conf")),
