@@ -541,7 +541,9 @@ def refusals():
     node = start_node("node", module)
     assert "creates the topics" in " ".join(node.ask("doctor", "node.yaml").split())
     site.start("node.yaml", "--data", "node")
-    assert node.ask("doctor", "node.yaml").count("reached all brokers") == 4
+    # Flink's two topics share a line if both are found.
+    findings = [line for line in node.ask("doctor", "node.yaml").splitlines() if " kafka " in line]
+    assert len(findings) == 3 and all("reached all brokers" in line for line in findings), findings
     claim("`doctor` finds Flink's topics, or says how to create them")
     before = node.ask("snapshot", "create", ".").strip()
     assert move("node")[1] == 0
