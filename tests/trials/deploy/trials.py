@@ -283,20 +283,36 @@ def sites(site: Site, release: Release) -> None:
 
 
 def upgraded_services(site: Site, release: Release, earlier: Release) -> None:
+    upgrade(with_earlier_services(site, earlier), release)
+
+
+def upgraded_swarm(site: Site, release: Release, earlier: Release) -> None:
+    upgrade(with_earlier_swarm(site, earlier), release)
+
+
+def jumped_services(site: Site, release: Release, earlier: Release) -> None:
+    jump(with_earlier_services(site, earlier), release)
+
+
+def jumped_swarm(site: Site, release: Release, earlier: Release) -> None:
+    jump(with_earlier_swarm(site, earlier), release)
+
+
+def with_earlier_services(site: Site, earlier: Release) -> User:
     user = User(site, "laptop", earlier.environment)
     user.create(earlier.files)
     with site.sudo_without_password():
         user.follow("cluster.md", "Set up the boards")
-    upgrade(user, release)
+    return user
 
 
-def upgraded_swarm(site: Site, release: Release, earlier: Release) -> None:
+def with_earlier_swarm(site: Site, earlier: Release) -> User:
     user = User(site, "laptop", earlier.environment)
     user.create(earlier.files)
     with site.sudo_without_password():
         user.follow("swarm.md", "Deploy")
     user.broker = OF_STACK
-    upgrade(user, release)
+    return user
 
 
 def aarch64(site: Site, release: Release) -> None:
@@ -408,6 +424,19 @@ def upgrade(user: User, release: Release) -> None:
     with user.books("degrees", "the upgraded boards are updated"):
         user.edit("°C", "degrees")
         user.follow("backup.md", "Upgrade FogFun")
+
+
+def jump(user: User, release: Release) -> None:
+    """Boards that are older than the last release must all be stopped for the upgrade."""
+    user.laptop.activate(release.environment)
+    deploy = f"fogfun deploy --release {release.files}"
+    with user.books("°C", "the upgrade of boards that are too old is refused, and they work on"):
+        refusal = user.expect(deploy, "Stop all boards", code=1)
+    with user.books("°C", "they are stopped as advised, and upgraded with their state"):
+        for command in re.findall(r"ssh -t .*", refusal):
+            user.type(command)
+        user.expect(deploy, "attic: install FogFun", "Deployed.")
+    way_back(user, "°C")
 
 
 def updates(user: User) -> None:
@@ -549,6 +578,8 @@ TRIALS = {
     "sites": (sites, Booted),
     "upgraded-services": (upgraded_services, Booted),
     "upgraded-swarm": (upgraded_swarm, WithDocker),
+    "jumped-services": (jumped_services, Booted),
+    "jumped-swarm": (jumped_swarm, WithDocker),
     "rust-services": (rust_services, Booted),
     "rust-swarm": (rust_swarm, WithDocker),
     "fridge": (fridge, WithStandIn),
