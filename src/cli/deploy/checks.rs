@@ -247,7 +247,7 @@ impl<'c> PreflightChecks<'c> {
     pub(crate) fn add_too_old(&mut self, board: &BoardFacts, stop: &str) {
         let text = format!(
             "runs a FogFun older than {LAST_RELEASE}, which cannot form a cluster with this one. Stop all \
-             boards, and then run this command again. Their state is kept:"
+             boards, which can take two minutes, and then run this command again. Their state is kept:"
         );
         self.add(board, &text, stop);
     }

@@ -435,6 +435,12 @@ def jump(user: User, release: Release) -> None:
     with user.books("°C", "they are stopped as advised, and upgraded with their state"):
         for command in re.findall(r"ssh -t .*", refusal):
             user.type(command)
+        # A Swarm's containers outlast the removal of their service.
+        until(
+            "all nodes have stopped",
+            lambda: "Stop all boards" not in user.type(f"{deploy} --dry-run || true"),
+            seconds=PATIENCE_SECONDS,
+        )
         user.expect(deploy, "attic: install FogFun", "Deployed.")
     way_back(user, "°C")
 
