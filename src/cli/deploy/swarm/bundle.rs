@@ -43,7 +43,8 @@ pub(super) fn pack(
     // A program that has run in the release's image may rely on its shell or its Python.
     let base_of_rust = if files.is_release_used(boards) { "fogfun-python" } else { "fogfun-base" };
     complete_context(bundle, application, base_of_rust)?;
-    if application.origin == VersionSource::Folder {
+    // The running version keeps its name, so its files must not change.
+    if !matches!(application.origin, VersionSource::Running { .. }) {
         narrow_dockerignore(&bundle.path("app/.dockerignore"))?;
     }
     if application.mosquitto.is_some() {
@@ -123,8 +124,8 @@ fn narrow_dockerignore(path: &Path) -> io::Result<()> {
     let Ok(text) = fs::read_to_string(path) else { return Ok(()) };
     let of_secrets = secret_files::dockerignore_lines();
     let is_needless = |line: &str| line == "data" || of_secrets.lines().any(|own| own == line);
-    let rest: Vec<&str> = text.lines().filter(|line| !is_needless(line)).collect();
-    fs::write(path, rest.join("\n"))
+    let rest: String = text.split_inclusive('\n').filter(|line| !is_needless(line.trim_end())).collect();
+    fs::write(path, rest)
 }
 
 fn add_mosquitto(
@@ -208,8 +209,12 @@ mod tests {
     fn the_image_of_a_swarm_lacks_only_what_the_user_ignores() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(".dockerignore");
-        fs::write(&path, secret_files::dockerignore_lines() + "data\nfilms\n").unwrap();
-        narrow_dockerignore(&path).unwrap();
-        assert_eq!(fs::read_to_string(path).unwrap(), "films");
+        fs::write(&path, secret_files::dockerignore_lines() + "data\r\nfilms\n\n").unwrap();
+
+        // `--back` packs a version a second time, and must get the same files.
+        for _ in 0..2 {
+            narrow_dockerignore(&path).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), "films\n\n");
+        }
     }
 }
