@@ -155,11 +155,7 @@ impl Member {
                     MemberOutput::Notice(OperatorNotice::WaitsToStop { seconds: wait.as_secs() })
                 }));
             }
-            MemberInput::End => {
-                self.ends_at = Some(now + HAND_OVER_TIME_MAX);
-                self.report_committed();
-                self.pass(now, RaftInput::HandOver.into());
-            }
+            MemberInput::End => self.end(now),
         }
 
         self.advance(now);
@@ -335,6 +331,17 @@ impl Member {
         }
         self.drain(now);
         Ok(boards - 1)
+    }
+
+    /// Hands the leadership over, unless the other boards are stopping too: they wait for this one to go.
+    fn end(&mut self, now: Instant) {
+        self.report_committed();
+        if self.leaving.has_successor(self.own, &self.membership) {
+            self.ends_at = Some(now + HAND_OVER_TIME_MAX);
+            self.pass(now, RaftInput::HandOver.into());
+        } else {
+            self.ends_at = Some(now);
+        }
     }
 
     fn on_frame(&mut self, now: Instant, from: BoardId, frame: Frame) {

@@ -1,9 +1,11 @@
 //! Delays a requested stop until the other boards can continue without this one.
 //!
 //! Docker Swarm updates one board, sees its new container healthy, and stops the next, although the first may
-//! still lack much of the log. So the next board keeps running until the first has caught up. It does not
-//! wait if the others are stopping too. A board that has already stopped is missing like any other: it may
-//! come back, as in a rolling restart.
+//! still lack much of the log. So the next board keeps running until the first has caught up. A board that
+//! has already stopped is missing like any other: it may come back, as in a rolling restart.
+//!
+//! If the whole cluster stops, the leader goes first. It needs a majority for its last commit, which has the
+//! records whose commit was late.
 
 use std::collections::BTreeSet;
 
@@ -36,6 +38,12 @@ impl StopDelay {
         self.others.contains(&board)
     }
 
+    /// Whether a connected voter other than `own` keeps running, and so could take over.
+    pub(super) fn has_successor(&self, own: BoardId, membership: &Membership) -> bool {
+        let voters = membership.member().into_iter().flat_map(|member| &member.members().voters);
+        voters.copied().any(|board| board != own && membership.is_here(board) && !self.includes(board))
+    }
+
     pub(super) fn handle_leave(&mut self, board: BoardId) {
         self.others.insert(board);
     }
@@ -64,11 +72,17 @@ impl StopDelay {
         let voters = status.members.voters.iter().copied();
         let majority = status.members.majority();
         let here = voters.clone().filter(|board| membership.is_here(*board)).count();
+        if here < majority {
+            return true;
+        }
+
         let stay = voters.filter(|board| *board != own && !self.includes(*board));
+        if stay.clone().count() < majority {
+            return !membership.leader().is_some_and(|leader| leader != own && membership.is_here(leader));
+        }
+
         let has_all = |board: &BoardId| membership.is_here(*board) && status.has_all(*board);
-        // Stop at once if there is no majority now, or if too few boards will keep running to form one.
-        // Otherwise wait until a majority of the voters has caught up without this board.
-        here < majority || stay.clone().count() < majority || stay.filter(has_all).count() >= majority
+        stay.filter(has_all).count() >= majority
     }
 }
 

@@ -155,6 +155,22 @@ fn a_stop_goes_on_when_the_last_board_stops_too() {
 }
 
 #[test]
+fn a_standby_stays_for_the_last_commit_of_the_leader_whichever_is_stopped_first() {
+    for is_leader_first in [true, false] {
+        let mut rig = Rig::new(3, &[2, 3]);
+        rig.heartbeat(1, 9);
+        rig.receive(if is_leader_first { 2 } else { 3 }, Frame::Leave);
+        rig.input(MemberInput::Leave);
+        rig.receive(if is_leader_first { 3 } else { 2 }, Frame::Leave);
+        rig.close(3);
+        assert!(!rig.may_stop());
+
+        rig.close(2);
+        assert!(rig.may_stop());
+    }
+}
+
+#[test]
 fn a_watch_without_a_sign_of_life_allows_the_recovery() {
     let mut rig = Rig::new(5, &[2, 3]);
     rig.close(3);
