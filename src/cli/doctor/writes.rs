@@ -30,14 +30,10 @@ const FIND_LOOP: &str = "`fogfun why` shows the latest calls: look for a timer t
 const MOVE_DATA: &str = "If the load is intended, move the data to an SSD. The rate is an average, so a \
     correction shows fully after two hours, or after a restart";
 
-/// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
-/// period that its counters cover.
+/// Reports how much the node writes per day.
 pub(super) fn check(status: &Status, hardware: &Hardware) -> Option<CheckResult> {
     let node = &status.node;
-    let writes = node.store.as_ref()?.latest_writes();
-    if writes.counted_ms == 0 {
-        return None;
-    }
+    let writes = node.store.as_ref()?.recent;
 
     let rate = match node.bytes_a_day() {
         Some(a_day) => {
@@ -116,7 +112,7 @@ mod tests {
     fn over_10_gb_a_day_are_a_warning_on_a_card_after_an_hour() {
         let severity = |megabytes_a_day: u64, minutes: u64, disk: &str| {
             let written = megabytes_a_day * 1_000_000 * minutes / (24 * 60);
-            let store = json!({ "bytes_written": written, "counted_ms": minutes * 60_000 });
+            let store = json!({ "recent": { "bytes_written": written, "counted_ms": minutes * 60_000 } });
             let status = Status::from(json!({ "node": { "store": store } }));
             let disks = vec![Disk { name: disk.to_owned(), is_removable: false }];
             check(&status, &Hardware { model: None, disks }).unwrap().severity
@@ -131,7 +127,7 @@ mod tests {
     #[test]
     fn a_card_gets_the_names_of_the_outputs_that_cause_most_commits() {
         let check_with = |bytes_in_an_hour: u64, commits: &[(&str, u64)]| {
-            let store = json!({ "bytes_written": bytes_in_an_hour, "counted_ms": 3_600_000 });
+            let store = json!({ "recent": { "bytes_written": bytes_in_an_hour, "counted_ms": 3_600_000 } });
             let flow = |(to, count): &(&str, u64)| json!({ "to": to, "prompt_commits": count });
             let workers = json!([{ "flows": Vec::from_iter(commits.iter().map(flow)) }]);
             let node = json!({ "store": store, "control": { "frames": 1_000 } });
@@ -173,12 +169,11 @@ mod tests {
     #[test]
     fn the_daily_writes_count_the_time_before_a_takeover_too() {
         let text = |counted_ms: u64| {
-            let store = json!({ "bytes_written": 43_750_000, "counted_ms": counted_ms });
+            let store = json!({ "recent": { "bytes_written": 43_750_000, "counted_ms": counted_ms } });
             let status = Status::from(json!({ "node": { "uptime_ms": 1_000, "store": store } }));
             check(&status, &Hardware::default()).map(|line| line.text)
         };
         assert!(text(3_600_000).unwrap().starts_with("1.05 GB a day"));
         assert!(text(59_000).unwrap().contains("after one minute"));
-        assert_eq!(text(0), None);
     }
 }

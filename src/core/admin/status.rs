@@ -289,7 +289,7 @@ impl HostStatus {
 
     /// The bytes that the store writes in a day at its recent rate; `None` in its first minute.
     pub fn bytes_a_day(&self) -> Option<u64> {
-        let writes = self.store.as_ref()?.latest_writes();
+        let writes = self.store.as_ref()?.recent;
         let seconds = writes.counted_ms / 1_000;
         (seconds >= 60).then(|| (writes.bytes_written / seconds).saturating_mul(24 * 3_600))
     }
@@ -313,7 +313,7 @@ pub struct StoreSummary {
     pub counted_ms: u64,
     pub syncs: u64,
     /// The writes of the last one to two hours, or of a longer time if the store was idle.
-    pub recent: Option<WriteCount>,
+    pub recent: WriteCount,
     pub segments: usize,
     pub spares: usize,
     pub log_bytes: u64,
@@ -325,14 +325,6 @@ pub struct StoreSummary {
     /// On a member of a cluster: describes damage to its data that a copy from the other boards repairs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs_copy: Option<String>,
-}
-
-impl StoreSummary {
-    /// The recent writes, or all writes since the start if the node reports only those.
-    pub fn latest_writes(&self) -> WriteCount {
-        let Self { bytes_written, syncs, counted_ms, .. } = *self;
-        self.recent.unwrap_or(WriteCount { bytes_written, syncs, counted_ms })
-    }
 }
 
 /// What the store has written in the last `counted_ms`.

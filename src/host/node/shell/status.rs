@@ -191,7 +191,7 @@ fn summary(status: &StoreStatus, store: &StoreHandle) -> StoreSummary {
         bytes_written: status.bytes_written,
         counted_ms: u64::try_from(store.opened.elapsed().as_millis()).unwrap_or(u64::MAX),
         syncs: status.syncs,
-        recent: Some(store.count_writes(status)),
+        recent: store.count_writes(status),
         segments: status.segments,
         spares: status.spares,
         log_bytes: status.log_bytes,
