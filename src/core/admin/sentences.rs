@@ -70,9 +70,14 @@ pub fn delivery_error(reason: &str) -> Option<&str> {
     introductions.iter().find_map(|words| Some(reason.split_once(words)?.1))
 }
 
+/// The reason of a result or a question that `dlq add` has ended.
+pub const GIVEN_UP_BY_OPERATOR: &str = "the operator gave it up";
+/// The reason of a question that `messages drop` has ended.
+pub const DROPPED_BY_OPERATOR: &str = "the operator dropped it";
+
 /// Whether a question has failed because of `dlq add` or `messages drop`.
 pub fn is_ended_by_operator(reason: &str) -> bool {
-    ["the operator gave it up", "the operator dropped it"].iter().any(|words| reason.starts_with(words))
+    [GIVEN_UP_BY_OPERATOR, DROPPED_BY_OPERATOR].iter().any(|words| reason.starts_with(words))
 }
 
 /// Returns what `reason` says of the status of an HTTP response. `None` if it is not about a response.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::sentences::{DROPPED_BY_OPERATOR, GIVEN_UP_BY_OPERATOR};
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
     AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, Counter, DeadLetterKind,
@@ -578,7 +579,7 @@ impl Connector for Egress {
         let failing =
             records.iter().find(|(number, _)| self.search.has_failed_alone(*number)).unwrap_or(&records[0]).0;
         let removed = self.lanes.remove(self.now, &mut |_, (number, _)| *number == failing);
-        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator gave it up", worker);
+        self.give_up(removed, DeadLetterKind::Refused, |_| GIVEN_UP_BY_OPERATOR, worker);
         self.expiry.on_request_ended(self.now);
         true
     }
@@ -586,7 +587,7 @@ impl Connector for Egress {
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut count = 0;
         for RemovedRecords { records, .. } in self.lanes.remove(self.now, &mut |_, _| true) {
-            self.delete(&records, RecordOutcome::GivenUp("the operator dropped it"));
+            self.delete(&records, RecordOutcome::GivenUp(DROPPED_BY_OPERATOR));
             count += records.len() as u64;
         }
         self.undelivered += count;

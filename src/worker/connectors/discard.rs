@@ -2,6 +2,7 @@
 //! client of the listener, it ends their sessions.
 
 use embassy_time::Instant;
+use fogfun_core::admin::sentences::DROPPED_BY_OPERATOR;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::{Connector, ConnectorRole};
@@ -157,7 +158,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 backlog.remove(&record);
                 record.delete(now, of, &mut self.storage, &mut self.epochs);
                 if let Some(envelope) = &record.envelope {
-                    self.reject_question(now, of.key_group(), of, envelope, "the operator dropped it");
+                    self.reject_question(now, of.key_group(), of, envelope, DROPPED_BY_OPERATOR);
                 }
             }
             backlog.take_lost();

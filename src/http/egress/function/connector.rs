@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::sentences::GIVEN_UP_BY_OPERATOR;
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, DeadLetterKind};
 use fogfun_core::backoff::ticks;
@@ -303,7 +304,7 @@ impl Connector for FunctionEgress {
     }
 
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
-        let reason = self.with_failure("the operator gave it up");
+        let reason = self.with_failure(GIVEN_UP_BY_OPERATOR);
         let record = if self.is_hung() { self.queue.take_hanging() } else { self.queue.take_culprit() };
         let Some(record) = record else { return false };
         self.dead_letter(record, DeadLetterKind::Refused, &reason, worker);
