@@ -41,7 +41,7 @@ pub(crate) fn may_be_garbled(payload: &TypedValue) -> bool {
 pub(crate) fn garbled_part(json: &Value, shape: &Shape, structs: &Structs) -> Option<GarbledPart> {
     let find = |json, shape| garbled_part(json, shape, structs);
     match (shape, json) {
-        (Shape::Scalar(Kind::Text), Value::String(text)) if is_garbled(text) => {
+        (Shape::Scalar(Kind::Text), Value::String(text)) if has_replacement(text) => {
             Some(GarbledPart::Text(text.clone()))
         }
         (Shape::Optional(inner), _) => find(json, inner),
@@ -53,7 +53,7 @@ pub(crate) fn garbled_part(json: &Value, shape: &Shape, structs: &Structs) -> Op
             items.iter().zip(shapes).find_map(|(item, shape)| find(item, shape))
         }
         (Shape::Map(_, shape), Value::Object(entries)) => entries.iter().find_map(|(key, item)| {
-            if is_garbled(key) { Some(GarbledPart::Key(key.clone())) } else { find(item, shape) }
+            if has_replacement(key) { Some(GarbledPart::Key(key.clone())) } else { find(item, shape) }
         }),
         (Shape::Struct(name), Value::Object(fields)) => {
             structs.get(name)?.iter().find_map(|(key, attribute)| match fields.get(key) {
@@ -71,7 +71,7 @@ pub(crate) fn garbled_key(fields: &Map<String, Value>, declared: &str) -> Option
     if declared.is_ascii() || fields.contains_key(declared) {
         return None;
     }
-    let found = fields.keys().find(|key| is_garbled(key) && ascii_part(key).eq(ascii_part(declared)))?;
+    let found = fields.keys().find(|key| has_replacement(key) && ascii_part(key).eq(ascii_part(declared)))?;
     Some(GarbledPart::Key(found.clone()))
 }
 
@@ -79,6 +79,7 @@ fn ascii_part(key: &str) -> impl Iterator<Item = char> {
     key.chars().filter(char::is_ascii)
 }
 
-pub(crate) fn is_garbled(text: &str) -> bool {
+/// Unlike in a file, a NUL in JSON is no sign of another encoding.
+pub(crate) fn has_replacement(text: &str) -> bool {
     text.contains(char::REPLACEMENT_CHARACTER)
 }

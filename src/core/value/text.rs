@@ -23,12 +23,11 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
 pub fn decode_whole(bytes: &[u8]) -> Result<Cow<'_, str>, NotUtf8> {
     let (text, _, has_replaced) = encoding_rs::UTF_8.decode(bytes);
     // In a valid file, U+FFFD is the user's own text.
-    let is_wrong = |line: &str| if has_replaced { is_garbled(line) } else { line.contains('\0') };
-
-    match text.lines().position(is_wrong) {
-        Some(index) => Err(NotUtf8 { line: index + 1 }),
-        None => Ok(text),
+    if has_replaced {
+        refuse_line(&text, is_garbled)?;
     }
+    check_no_nul(&text)?;
+    Ok(text)
 }
 
 /// Whether a decoded text was in another encoding. UTF-16 without a byte order mark shows as NUL characters.
@@ -43,7 +42,11 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
 
 /// Refuses UTF-16 without a byte order mark, in which not even the comments can be told from the rest.
 pub fn check_no_nul(text: &str) -> Result<(), NotUtf8> {
-    match text.lines().position(|line| line.contains('\0')) {
+    refuse_line(text, |line| line.contains('\0'))
+}
+
+fn refuse_line(text: &str, is_wrong: impl Fn(&str) -> bool) -> Result<(), NotUtf8> {
+    match text.lines().position(is_wrong) {
         Some(index) => Err(NotUtf8 { line: index + 1 }),
         None => Ok(()),
     }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
-use crate::garbled::{garbled_part, is_garbled};
+use crate::garbled::{garbled_part, has_replacement};
 use crate::lenient::JsonNormaliser;
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, ShapeTracer};
@@ -190,7 +190,7 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
 
 /// Returns the reason of a failure if `T` would take a text with a replaced character from a service's JSON.
 fn why_garbled<T: DeserializeOwned>(answer: &RawAnswer) -> Option<String> {
-    let body = answer.body.as_deref().filter(|body| is_garbled(body))?;
+    let body = answer.body.as_deref().filter(|body| has_replacement(body))?;
     let json = serde_json::from_str(body).ok()?;
     let mut tracer = ShapeTracer::default();
     let shape = tracer.shape_of::<T>();
