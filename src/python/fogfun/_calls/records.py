@@ -76,7 +76,10 @@ def tick(message: Message) -> Optional[Tick]:
 
 
 def record(message: Message) -> Record:
-    """Returns the record that a message came from, with its topic, captures and time."""
+    """Returns the record that a message came from, with its topic, captures and time.
+
+    Raises `TypeError` for a message from a function or a timer.
+    """
     raw = read_raw_headers(getattr(message, "encoded_headers", b""))
     headers = as_text(raw)
     named = dict(headers)

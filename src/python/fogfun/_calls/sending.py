@@ -22,7 +22,8 @@ _SCALARS = {str: StringType, bool: BoolType, int: LongType, float: DoubleType, b
 def send(context: Context, function: str, id: str, value: Any) -> None:
     """Sends bytes or any JSON-compatible value to a function: `send(context, "home/room", "kitchen", 21.5)`.
 
-    Dates and times travel as ISO text, `Decimal` and numpy's numbers as numbers, a dataclass as a dictionary.
+    Dates and times become ISO text, a `Decimal` a `float`, a dataclass a dictionary, and an `Enum` its
+    `value`. numpy's values become Python's. That also holds inside lists and dictionaries.
     """
     context.send(message_to(function, id, value))
 

@@ -20,7 +20,8 @@ class _Copy:
 class JsonCell:
     """Stands in for the SDK's cell. Watches the object that the function assigns, and the one that it reads.
 
-    A read never returns an assigned object, because that may be a default which all ids share.
+    A read never returns an assigned object, because that may be a default which all ids share. So it is
+    an error to modify both that object and the returned value in one call.
     """
 
     def __init__(self, name: str, cell: Any) -> None:

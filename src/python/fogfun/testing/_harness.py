@@ -56,6 +56,10 @@ class Harness:
     `module` is the path of module.yaml. By default the harness looks beside the functions' file; `False` turns
     that off. `start` is the time at which the harness's clock begins, by default now. A naive time is meant
     in the time zone of module.yaml, or else the system's.
+
+    For functions of the SDK, the harness uses the nearest module.yaml in the folder of their file or above
+    it, unless there is a Cargo.toml beside that module.yaml. If the file cannot be read, the harness warns
+    and continues without it.
     """
 
     __module__ = "fogfun.testing"
@@ -132,6 +136,10 @@ class Harness:
 
         A text or bytes are the payload as they are, and any other value is sent as JSON. `key` is for Kafka.
         `broker` is the name of the broker from which the record comes, if that has one.
+
+        Only this method decodes payloads by an ingress's `format`. It drops repeats by a method's
+        `message_id`, and lists them in `skipped`. It does the same with a reused id, but raises an error at
+        the tenth in a row.
         """
         if not self._module:
             raise ValueError("without module.yaml the harness knows no topic: pass `module=`, or use `send`")
@@ -237,6 +245,9 @@ class Harness:
 
         With any of the further arguments the message is a record, for `fogfun.record`. The captures are by
         default those that module.yaml finds in the topic, and the time is that of the harness's clock.
+
+        A webhook's record has no topic, and its fields are strings. To simulate one, call
+        `send("home/weather", "roof", {"tempf": "39.7"}, topic="")`.
         """
         headers = b""
         is_queued = self._is_catching_up and not caller
