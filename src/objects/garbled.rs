@@ -41,7 +41,7 @@ pub(crate) fn may_be_garbled(payload: &TypedValue) -> bool {
 pub(crate) fn garbled_part(json: &Value, shape: &Shape, structs: &Structs) -> Option<GarbledPart> {
     let find = |json, shape| garbled_part(json, shape, structs);
     match (shape, json) {
-        (Shape::Scalar(Kind::Text), Value::String(text)) if has_replacement(text) => {
+        (Shape::Scalar(Kind::Text) | Shape::Choice(_), Value::String(text)) if has_replacement(text) => {
             Some(GarbledPart::Text(text.clone()))
         }
         (Shape::Optional(inner), _) => find(json, inner),

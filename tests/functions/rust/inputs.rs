@@ -136,6 +136,8 @@ fn bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes() -> Result
 #[derive(Deserialize)]
 struct Temperatures {
     küche: Option<f64>,
+    #[serde(rename = "mode")]
+    _mode: Option<Mode>,
 }
 
 #[derive(Default, State)]
@@ -174,6 +176,14 @@ fn a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it() -> Result {
     harness.publish("house/a", b"[{\"b\xfcro\": 19}]")?;
     harness.publish("house/a", b"[{\"k\xc3\xbcche\": 21.5, \"k\xf6che\": 2}]")?;
     assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
+    Ok(())
+}
+
+#[test]
+fn the_name_of_a_variant_counts_as_a_text() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<House>())?;
+    let refused = harness.publish("house/a", b"[{\"mode\": \"\xf6ko\"}]");
+    assert_says(&failure(refused), "`\u{fffd}ko` has a character that is not UTF-8");
     Ok(())
 }
 

@@ -10,7 +10,7 @@ from typing import Any, Iterable
 
 from .._values.typed import BUILT_IN, CONTENT, TYPENAME, ValueParts
 from .annotations import ModelType
-from .codec import Codec
+from .codec import Codec, unchanged
 from .keys import KeyReader
 from .outside import OutsideCodecs
 
@@ -46,6 +46,20 @@ class TextCheckingCodecs(OutsideCodecs):
     def _of_scalar(self, cls: Any) -> Codec | None:
         codec = super()._of_scalar(cls)
         return _checking(codec) if codec and cls is str else codec
+
+    def _of_any_key(self) -> Codec:
+        """An untyped `dict` gets the replaced character in its keys, as in its values."""
+        return super()._of_any_key()._replace(load=unchanged)
+
+    def _of_choice(self, values: dict[Any, Any]) -> Codec:
+        codec = super()._of_choice(values)
+
+        def load(plain: Any) -> Any:
+            if isinstance(plain, str) and _REPLACEMENT in plain:
+                raise Garbled(plain)
+            return codec.load(plain)
+
+        return codec._replace(load=load, exact=None)
 
     def _of_model(self, model: ModelType) -> Codec:
         codec = _checking(super()._of_model(model))

@@ -224,7 +224,7 @@ def _plain_body(codec: Codec, answer: Answer) -> Any:
     try:
         text = body.decode("utf-8-sig")
     except UnicodeDecodeError:
-        raise ValueError("it is not UTF-8, and the service names no other charset") from None
+        raise ValueError("it is not UTF-8: ask for `bytes`, and decode them") from None
     if codec.exact is str:
         return text
     if not text.strip():

@@ -60,11 +60,13 @@ class Reading(unittest.TestCase):
         payload = b'{"value": 21, "unit": "\xb0C", "PM2.5": 8, "state": "\xe4", "all": ["a", "\xfc"]}'
         self.check("*, value: int", (payload, "21"))
         self.check("value: dict", (b'{"unit": "\xb0C"}', "{'unit': '\ufffdC'}"))
+        self.check("value: dict", (b'{"Au\xdfen": 3}', "{'Au\ufffden': 3}"))
         self.check("value: str", ("its own \ufffd", "its own \ufffd"))
         for parameter in [
             "*, value: int, unit: str",
             "*, value: Annotated[Union[int, str], Key('unit')]",
             "*, value: Annotated[List[str], Key('all')]",
+            "*, value: int, unit: Literal['°C', '°F']",
             "value: Dust",
         ]:
             with self.subTest(parameter), self.assertRaisesRegex(Reject, r"\?.* is not UTF-8: let the"):
