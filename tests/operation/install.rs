@@ -69,6 +69,22 @@ fn of_a_data_directory_only_the_users_files_are_copied() {
 }
 
 #[test]
+fn variables_are_installed_as_utf_8_or_refused_with_their_line() {
+    let Some(home) = home_with_application() else { return };
+    let install = |variables: &[u8]| {
+        fs::write(home.path().join("variables"), variables).unwrap();
+        run(home.path(), "venv/bin/fogfun install 'mein Büro' --root root --variables variables")
+    };
+
+    let refusal = install(b"# K\xfcche\nROOM=K\xfcche\n").unwrap_err();
+    assert!(refusal.contains("variables: line 2 is not UTF-8"), "{refusal}");
+
+    let utf_16 = Vec::from_iter("\u{feff}ROOM=Küche\n".encode_utf16().flat_map(u16::to_le_bytes));
+    install(&utf_16).unwrap();
+    assert_eq!(run(home.path(), "cat root/opt/fogfun/*/variables").unwrap(), "ROOM=Küche\n");
+}
+
+#[test]
 fn only_root_can_read_the_settings_even_if_they_were_open() {
     let home = scratch("install");
     let script = r#"for _ in new existing; do

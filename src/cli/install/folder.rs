@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use flate2::read::GzDecoder;
+use fogfun_core::value::text::{decode, is_garbled, refuse_line};
 use fogfun_host::programs::interpreter::virtual_environment;
 
 use super::{BinaryOrigin, InstallRoot, PACKAGE_BINARY, UNIT, USER, copy, copy_program, ids, replace, write};
@@ -168,8 +169,15 @@ impl VersionInstaller<'_> {
         let installed = current(self.root).map(|number| self.path.with_file_name(number.to_string()));
         let kept = installed.map(|version| version.join(VARIABLES)).filter(|file| file.exists());
         let Some(file) = file.or(kept.as_deref()) else { return Ok(()) };
-        let copy = replace(&self.path.join(VARIABLES), 0o600, &|beside| fs::write(beside, fs::read(file)?));
-        copy.map_err(|error| format!("cannot copy {}: {error}", file.display()))
+        let failed = |error: io::Error| format!("cannot copy {}: {error}", file.display());
+
+        // systemd reads only UTF-8.
+        let bytes = fs::read(file).map_err(failed)?;
+        let text = decode(&bytes);
+        let is_wrong = |line: &str| !line.trim_start().starts_with(['#', ';']) && is_garbled(line);
+        refuse_line(&text, is_wrong).map_err(|error| format!("{}: {error}", file.display()))?;
+
+        replace(&self.path.join(VARIABLES), 0o600, &|beside| fs::write(beside, &*text)).map_err(failed)
     }
 
     fn install_packages(&self) -> io::Result<bool> {

@@ -45,8 +45,9 @@ pub fn check_no_nul(text: &str) -> Result<(), NotUtf8> {
     refuse_line(text, |line| line.contains('\0'))
 }
 
-fn refuse_line(text: &str, is_wrong: impl Fn(&str) -> bool) -> Result<(), NotUtf8> {
-    match text.lines().position(is_wrong) {
+/// Fails at the first line that `is_wrong`.
+pub fn refuse_line(text: &str, is_wrong: impl Fn(&str) -> bool) -> Result<(), NotUtf8> {
+    match lines(text).position(is_wrong) {
         Some(index) => Err(NotUtf8 { line: index + 1 }),
         None => Ok(()),
     }
@@ -83,9 +84,10 @@ mod tests {
     fn another_encoding_is_never_guessed() {
         let polish = b"id\r\n\xbf\xf3\xb3ty\r\n".to_vec();
         let appended = [b"id\n".to_vec(), utf_16("hall\n", u16::to_le_bytes)].concat();
+        let of_old_mac = b"id\rK\x9fche\r".to_vec();
         let cut_short = b"\xff\xfea\0\n\0b".to_vec();
 
-        for bytes in [polish, appended, cut_short] {
+        for bytes in [polish, appended, of_old_mac, cut_short] {
             assert!(is_garbled(&decode(&bytes)));
             assert_eq!(decode_whole(&bytes), Err(NotUtf8 { line: 2 }));
         }
