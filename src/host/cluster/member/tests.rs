@@ -131,6 +131,16 @@ impl Board {
         self.thread.take().unwrap().join().unwrap_err();
     }
 
+    /// Ends the board's thread, as its node does after a clean stop.
+    fn end(&mut self) {
+        self.inbox.input(MemberInput::End);
+        self.thread.take().unwrap().join().unwrap();
+    }
+
+    fn may_stop(&self) -> bool {
+        self.has_output(|output| matches!(output, MemberOutput::MayStop))
+    }
+
     fn status(&self) -> ClusterStatus {
         let (answer, answered) = std::sync::mpsc::channel();
         self.inbox.push(MemberCommand::Status(Box::new(move |status| answer.send(status).unwrap())));
@@ -218,8 +228,7 @@ fn three_boards_found_a_cluster_and_go_on_without_the_one_that_led() {
     wait_until("a third copy", || frames(&boards[first]).len() == 40);
 
     // An exiting leader hands over.
-    boards[second].inbox.input(MemberInput::End);
-    boards[second].thread.take().unwrap().join().unwrap();
+    boards[second].end();
     wait_until("a third leader", || leader(&boards).is_some());
     let third = leader(&boards).unwrap();
     assert_eq!(frames(&boards[third]), frames(&boards[second]));
@@ -277,25 +286,44 @@ fn a_board_says_that_it_waits_while_the_others_hang_with_open_links() {
 }
 
 #[test]
-fn a_board_stops_when_the_others_can_go_on_and_at_once_if_they_stop_too() {
+fn a_board_stops_when_the_others_can_go_on() {
     let (mut boards, peers) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());
-    let may_stop = |board: &Board| board.has_output(|output| matches!(output, MemberOutput::MayStop));
     let here = |board: &Board| board.status().boards.iter().filter(|it| it.away_ms.is_none()).count();
     wait_until("all links", || here(&boards[1]) == 3);
     boards[0].kill();
     wait_until("the end of one link", || here(&boards[1]) == 2);
     boards[1].inbox.input(MemberInput::Leave);
     boards[1].status();
-    assert!(!may_stop(&boards[1]), "the third could not go on alone");
+    assert!(!boards[1].may_stop(), "the third could not go on alone");
 
     let Board { id, port, ref disk, .. } = boards[0];
     boards[0] = Board::start(id, port, &peers, Arc::clone(disk));
-    wait_until("its end", || may_stop(&boards[1]));
-    boards[0].kill();
-    boards[2].inbox.input(MemberInput::Leave);
-    wait_until("the end of the last one", || may_stop(&boards[2]));
-    boards.iter_mut().filter(|board| board.thread.is_some()).for_each(Board::kill);
+    wait_until("its end", || boards[1].may_stop());
+    boards.iter_mut().for_each(Board::kill);
+}
+
+#[test]
+fn when_all_boards_stop_the_leader_commits_and_goes_first() {
+    let (mut boards, _) = three(Default::default());
+    wait_until("a leader", || leader(&boards).is_some());
+    let here = |board: &Board| board.status().boards.iter().filter(|it| it.away_ms.is_none()).count();
+    wait_until("all links", || boards.iter().all(|board| here(board) == 3));
+    let active = leader(&boards).unwrap();
+    let standby = (active + 1) % 3;
+    boards[(active + 2) % 3].kill();
+    wait_until("the end of its links", || here(&boards[standby]) == 2 && here(&boards[active]) == 2);
+
+    boards[standby].inbox.input(MemberInput::Leave);
+    boards[active].inbox.input(MemberInput::Leave);
+    wait_until("the leader's turn", || boards[active].may_stop());
+    boards[active].append(1..=1);
+    assert!(!boards[standby].may_stop());
+
+    boards[active].end();
+    wait_until("the standby's turn", || boards[standby].may_stop());
+    assert!(!boards[standby].leads());
+    boards[standby].kill();
 }
 
 #[test]
