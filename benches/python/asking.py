@@ -19,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, until  # noqa: E402
+from processes import Bed, Node, descendants, until  # noqa: E402
 
 QUESTIONS_PER_ID = 100
 PEERS = {"function": "an asked function", "url": "the same function behind a URL on loopback"}
@@ -125,12 +125,6 @@ def print_memory(node: Node, waiting: int) -> None:
     python = sum(map(own_megabytes, descendants(node.process.pid)))
     print(f"| {waiting:,} | {own_megabytes(node.process.pid):.0f} MB | {python:.0f} MB | {share:.0%} |")
     assert share <= 1, "a worker has exceeded its memory account"
-
-
-def descendants(pid: int) -> list[int]:
-    files = Path(f"/proc/{pid}/task").glob("*/children")
-    children = [int(child) for file in files for child in file.read_text().split()]
-    return children + [it for child in children for it in descendants(child)]
 
 
 def own_megabytes(pid: int) -> float:

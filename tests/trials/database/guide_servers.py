@@ -93,7 +93,7 @@ def cut_power_before_commit(garage: Garage, board: int, car: str) -> None:
     until("the call has inserted its row", holding.exists)
 
     garage.bed.run("ip", "link", "set", f"to-board{board}", "down").check_returncode()
-    garage.kill()
+    garage.cut_power()
     hold.unlink()
 
 

@@ -48,7 +48,7 @@ def try_power_cuts(garage: Garage, card: Card) -> None:
             booked.append(f"cut-{cut}-{number}")
             book(garage, booked[-1])
 
-        card.cut_power(garage.kill)
+        card.cut_power(garage.cut_power)
         garage.start()
         assert cars(garage.bed) == booked, f"the table has {cars(garage.bed)} of {booked}"
     claim(f"the table has each row after {POWER_CUTS} power cuts")

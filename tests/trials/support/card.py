@@ -26,11 +26,14 @@ class Card:
         self.bed.run("mount", "-o", "loop,noatime", "card.image", self.directory).check_returncode()
 
     def cut_power(self, kill_writers):
-        """Loses all that the kernel has not written to the device yet. The writers must be idle."""
+        """Loses all that the kernel has not written to the device yet. The writers must be idle.
+
+        The unmount fails if a writer has survived, since it could change the files of the next mount by name.
+        """
         self.bed.run("cp", "--sparse=always", "card.image", "cut.image").check_returncode()
         kill_writers()
 
-        self.bed.run("umount", "--lazy", self.directory).check_returncode()
+        self.bed.run("umount", self.directory).check_returncode()
         self.bed.run("mv", "cut.image", "card.image").check_returncode()
         self.mount()
 

@@ -3,9 +3,11 @@
 import asyncio
 import contextlib
 import json
+import os
 import pathlib
 import random
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -91,6 +93,13 @@ def kill(process):
     process.wait()
 
 
+def descendants(pid: int) -> list[int]:
+    """Returns the ids of all processes below this one, each parent before its children."""
+    files = pathlib.Path(f"/proc/{pid}/task").glob("*/children")
+    children = [int(child) for file in files for child in file.read_text().split()]
+    return children + [it for child in children for it in descendants(child)]
+
+
 class Node:
     """A board. `through` is a command such as `env`, which replaces itself with the node.
 
@@ -110,6 +119,24 @@ class Node:
     def kill(self):
         kill(self.process)
         assert self.process.returncode == -signal.SIGKILL, f"{self.name} had ended by itself"
+
+    def cut_power(self):
+        """Kills the node and its programs. After `kill`, the programs would still stop cleanly."""
+        # A node that runs would restart the programs.
+        self.freeze()
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+        handles = [os.pidfd_open(pid) for pid in descendants(self.process.pid)]
+        for handle in handles:
+            # The kernel kills a program together with its parent, so the program may be gone already.
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(handle, signal.SIGKILL)
+        self.kill()
+
+        for handle in handles:
+            ended, _, _ = select.select([handle], [], [], PATIENCE_SECONDS)
+            assert ended, f"a program of {self.name} has survived"
+            os.close(handle)
 
     def crash(self):
         self.kill()
