@@ -306,7 +306,8 @@ mod tests {
 
         let utf_16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let commented = [b"# K\xfcche\r\n", text.as_bytes()].concat();
-        for saved in [utf_16, commented] {
+        let joined = format!("\u{feff}# The house\n\u{feff}{text}").into_bytes();
+        for saved in [utf_16, commented, joined] {
             assert!(PasswordFile::read(&saved).unwrap().verified("jürgen", "secret"));
         }
 

@@ -37,7 +37,9 @@ pub fn is_garbled(text: &str) -> bool {
 
 /// Splits a file at LF, CRLF or a lone CR. With `str::lines`, a comment that ends in CR would hide the rest.
 pub fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().flat_map(|line| line.split('\r'))
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    // If files were joined with `cat`, a later line may begin with a byte order mark too.
+    lines.map(|line| line.trim_start_matches('\u{feff}'))
 }
 
 /// Refuses UTF-16 without a byte order mark, in which not even the comments can be told from the rest.

@@ -240,6 +240,8 @@ pattern deny cmnd/%u/reset
         assert_eq!(AccessList::read(&wide), AccessList::read(LIST.as_bytes()));
         let with_latin_1 = [b"# K\xfcche", LIST.as_bytes()].concat();
         assert_eq!(AccessList::read(&with_latin_1), AccessList::read(LIST.as_bytes()));
+        let joined = format!("\u{feff}# The house\n\u{feff}{}", LIST.trim_start());
+        assert_eq!(AccessList::read(joined.as_bytes()), AccessList::read(LIST.as_bytes()));
     }
 
     #[test]
