@@ -147,6 +147,11 @@ impl Board {
         answered.recv_timeout(WAIT_MAX).unwrap()
     }
 
+    /// The number of boards that this one reaches, including itself.
+    fn boards_here(&self) -> usize {
+        self.status().boards.iter().filter(|it| it.away_ms.is_none()).count()
+    }
+
     fn committed(&self) -> usize {
         let outputs = self.outputs.lock().unwrap();
         outputs
@@ -289,10 +294,9 @@ fn a_board_says_that_it_waits_while_the_others_hang_with_open_links() {
 fn a_board_stops_when_the_others_can_go_on() {
     let (mut boards, peers) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());
-    let here = |board: &Board| board.status().boards.iter().filter(|it| it.away_ms.is_none()).count();
-    wait_until("all links", || here(&boards[1]) == 3);
+    wait_until("all links", || boards[1].boards_here() == 3);
     boards[0].kill();
-    wait_until("the end of one link", || here(&boards[1]) == 2);
+    wait_until("the end of one link", || boards[1].boards_here() == 2);
     boards[1].inbox.input(MemberInput::Leave);
     boards[1].status();
     assert!(!boards[1].may_stop(), "the third could not go on alone");
@@ -307,12 +311,11 @@ fn a_board_stops_when_the_others_can_go_on() {
 fn when_all_boards_stop_the_leader_commits_and_goes_first() {
     let (mut boards, _) = three(Default::default());
     wait_until("a leader", || leader(&boards).is_some());
-    let here = |board: &Board| board.status().boards.iter().filter(|it| it.away_ms.is_none()).count();
-    wait_until("all links", || boards.iter().all(|board| here(board) == 3));
+    wait_until("all links", || boards.iter().all(|board| board.boards_here() == 3));
     let active = leader(&boards).unwrap();
     let standby = (active + 1) % 3;
     boards[(active + 2) % 3].kill();
-    wait_until("the end of its links", || here(&boards[standby]) == 2 && here(&boards[active]) == 2);
+    wait_until("the end of its links", || [standby, active].iter().all(|&it| boards[it].boards_here() == 2));
 
     boards[standby].inbox.input(MemberInput::Leave);
     boards[active].inbox.input(MemberInput::Leave);
