@@ -15,6 +15,8 @@ pub enum Frame {
     Join,
     /// The sender's process was asked to stop, and will exit soon.
     Leave,
+    /// The answer to [`Leave`](Self::Leave) from a board that was not asked to stop.
+    Stay,
     /// Rows of the [gossip table](super::peer_info).
     Gossip(Bytes),
     /// A message of the scheduler, which spreads function calls over the helper processes of all boards.
@@ -30,6 +32,7 @@ impl Frame {
             Self::Copy(rest) => frame(COPY, rest),
             Self::Join => frame(JOIN, &[]),
             Self::Leave => frame(LEAVE, &[]),
+            Self::Stay => frame(STAY, &[]),
             Self::Gossip(rest) => frame(GOSSIP, rest),
             Self::Compute(rest) => frame(COMPUTE, rest),
         }
@@ -45,6 +48,7 @@ impl Frame {
             COPY => Some(Self::Copy(rest)),
             JOIN => Some(Self::Join),
             LEAVE => Some(Self::Leave),
+            STAY => Some(Self::Stay),
             GOSSIP => Some(Self::Gossip(rest)),
             COMPUTE => Some(Self::Compute(rest)),
             _ => None,
@@ -59,3 +63,4 @@ const JOIN: u8 = 3;
 const LEAVE: u8 = 4;
 const GOSSIP: u8 = 5;
 const COMPUTE: u8 = 6;
+const STAY: u8 = 7;

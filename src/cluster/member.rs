@@ -150,10 +150,7 @@ impl Member {
             }
             MemberInput::Leave => {
                 self.emit(MemberOutput::Broadcast(Frame::Leave));
-                let wait = self.leaving.begin(now, self.own, &self.membership);
-                self.outputs.extend(wait.map(|wait| {
-                    MemberOutput::Notice(OperatorNotice::WaitsToStop { seconds: wait.as_secs() })
-                }));
+                self.leaving.begin(now);
             }
             MemberInput::End => self.end(now),
         }
@@ -355,8 +352,12 @@ impl Member {
             Frame::Gossip(rows) => self.on_gossip(now, from, &rows),
             Frame::Leave => {
                 self.leaving.handle_leave(from);
+                if !self.leaving.is_requested() {
+                    self.emit(MemberOutput::Send { to: from, frame: Frame::Stay });
+                }
                 self.note_fitter(now);
             }
+            Frame::Stay => self.leaving.handle_stay(from),
             Frame::Copy(_) | Frame::Compute(_) => unreachable!("the shell handles these frames"),
         }
         self.drain(now);
@@ -369,7 +370,7 @@ impl Member {
                 // link's first frame.
                 self.pass(now, input);
                 self.leaving.forget(board);
-                if self.leaving.due().is_some() {
+                if self.leaving.is_requested() {
                     self.emit(MemberOutput::Send { to: board, frame: Frame::Leave });
                 }
                 self.table.handle_opened(board);
@@ -552,8 +553,8 @@ impl Member {
         if self.follows() {
             self.followed_at = Some(now);
         }
-        if self.leaving.finish(now, self.own, &self.membership) {
-            self.emit(MemberOutput::MayStop);
+        if let Some(output) = self.leaving.poll_output(now, self.own, &self.membership, &self.table) {
+            self.emit(output);
         }
     }
 

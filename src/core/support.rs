@@ -30,8 +30,8 @@ impl ClusterCapabilities {
     }
 }
 
-/// A kind of stored data that [`LAST_RELEASE`] does not understand. A board gossips only the number of the
-/// first feature that it lacks, so a variant's number must never change or be used again.
+/// A kind of stored data, or of frame, that [`LAST_RELEASE`] does not understand. A board gossips only the
+/// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
     /// [Lists of message ids](crate::connector::id::RecentIds) with fingerprints of the payloads, and the
@@ -39,6 +39,8 @@ pub enum DataFeature {
     MessageIdFingerprints = 13,
     /// The stored index of dead letters, which a group needs beyond those that are indexed in memory.
     LetterIndex,
+    /// The frame with which a board tells one that wants to stop that it keeps running.
+    StayFrame,
     /// A new feature goes before this variant.
     End,
 }

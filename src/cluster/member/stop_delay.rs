@@ -6,26 +6,36 @@
 //!
 //! If the whole cluster stops, the leader goes first. It needs a majority for its last commit, which has the
 //! records whose commit was late.
+//!
+//! A board that is asked to stop sends `Leave`, and relies only on boards that answer with `Stay`. So two
+//! boards that are stopped in the same instant cannot rely on each other, and none relies on one that hangs.
 
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::support::{DataFeature, DataFeatures};
 
+use super::io::{MemberOutput, OperatorNotice};
 use crate::members::BoardId;
 use crate::membership::Membership;
+use crate::peer_info::GossipTable;
 
 #[derive(Default)]
 pub(super) struct StopDelay {
     is_requested: bool,
     /// The deadline of the wait, once a stop has been requested.
     until: Option<Instant>,
+    /// When to tell the operator about the wait, if it still lasts.
+    notice_at: Option<Instant>,
     /// The connected boards that were asked to stop.
     others: BTreeSet<BoardId>,
+    /// The connected boards that have answered this board's `Leave` with `Stay`.
+    answered: BTreeSet<BoardId>,
 }
 
 impl StopDelay {
     pub(super) fn due(&self) -> Option<Instant> {
-        self.until
+        self.notice_at.or(self.until)
     }
 
     /// Whether this board was asked to stop.
@@ -48,26 +58,44 @@ impl StopDelay {
         self.others.insert(board);
     }
 
-    /// Forgets a board's request to stop, because its link has closed or was replaced.
+    pub(super) fn handle_stay(&mut self, board: BoardId) {
+        self.answered.insert(board);
+    }
+
+    /// Forgets what a board has said, because its link has closed or was replaced.
     pub(super) fn forget(&mut self, board: BoardId) {
         self.others.remove(&board);
+        self.answered.remove(&board);
     }
 
-    /// Handles the request to stop. Returns the longest wait, if the board must wait.
-    pub(super) fn begin(&mut self, now: Instant, own: BoardId, membership: &Membership) -> Option<Duration> {
+    /// Handles the request to stop.
+    pub(super) fn begin(&mut self, now: Instant) {
         self.is_requested = true;
         self.until = Some(now + WAIT_MAX);
-        (!self.may_leave(own, membership)).then_some(WAIT_MAX)
+        self.notice_at = Some(now + NOTICE_DELAY);
     }
 
-    /// Returns true once, when this board may stop: the others can continue without it, or the wait has timed
-    /// out.
-    pub(super) fn finish(&mut self, now: Instant, own: BoardId, membership: &Membership) -> bool {
-        let is_over = self.until.is_some_and(|until| until <= now || self.may_leave(own, membership));
-        self.until.take_if(|_| is_over).is_some()
+    /// Returns [`MemberOutput::MayStop`] once, when the others can continue without this board or the wait
+    /// has timed out. Before that, it may return a notice of the wait.
+    pub(super) fn poll_output(
+        &mut self,
+        now: Instant,
+        own: BoardId,
+        membership: &Membership,
+        table: &GossipTable,
+    ) -> Option<MemberOutput> {
+        let until = self.until?;
+        if until <= now || self.may_leave(own, membership, table) {
+            self.until = None;
+            self.notice_at = None;
+            return Some(MemberOutput::MayStop);
+        }
+
+        self.notice_at.take_if(|at| *at <= now)?;
+        Some(MemberOutput::Notice(OperatorNotice::WaitsToStop { seconds: WAIT_MAX.as_secs() }))
     }
 
-    fn may_leave(&self, own: BoardId, membership: &Membership) -> bool {
+    fn may_leave(&self, own: BoardId, membership: &Membership, table: &GossipTable) -> bool {
         let Some(status) = membership.status() else { return true };
         let voters = status.members.voters.iter().copied();
         let majority = status.members.majority();
@@ -82,10 +110,19 @@ impl StopDelay {
         }
 
         let has_all = |board: &BoardId| membership.is_here(*board) && status.has_all(*board);
-        stay.filter(has_all).count() >= majority
+        let has_answered = |board: &BoardId| self.answered.contains(board) || never_answers(*board, table);
+        stay.filter(has_all).filter(has_answered).count() >= majority
     }
+}
+
+/// Whether the version of `board` does not know the frame `Stay`.
+fn never_answers(board: BoardId, table: &GossipTable) -> bool {
+    let features = table.get(board).and_then(|row| row.features);
+    features.is_some_and(|features| !DataFeatures(features).has(DataFeature::StayFrame))
 }
 
 /// The longest delay of a requested stop. It is shorter than the stop timeouts of the systemd unit and the
 /// Swarm stack.
 const WAIT_MAX: Duration = Duration::from_secs(50);
+/// Every stop waits for the answers of the other boards, so only a longer wait is worth a line in the log.
+const NOTICE_DELAY: Duration = Duration::from_secs(1);

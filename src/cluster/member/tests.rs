@@ -1,5 +1,6 @@
 //! Tests one member, whose peers the test plays.
 
+use fogfun_core::support::DataFeatures;
 use fogfun_store::{LogFill, TermAndVote};
 
 use super::*;
@@ -112,8 +113,14 @@ impl Rig {
         }
     }
 
+    /// Takes all outputs, and returns whether one of them is wanted.
+    fn has_output(&mut self, is_wanted: impl Fn(&MemberOutput) -> bool) -> bool {
+        let outputs: Vec<_> = std::iter::from_fn(|| self.member.poll_output()).collect();
+        outputs.iter().any(is_wanted)
+    }
+
     fn may_stop(&mut self) -> bool {
-        std::iter::from_fn(|| self.member.poll_output()).any(|output| matches!(output, MemberOutput::MayStop))
+        self.has_output(|output| matches!(output, MemberOutput::MayStop))
     }
 
     fn watch(&self) -> MissingMemberWatch {
@@ -127,6 +134,7 @@ fn stopping_second() -> Rig {
     rig.receive(3, Frame::Leave);
     rig.close(3);
     rig.input(MemberInput::Leave);
+    rig.receive(2, Frame::Stay);
     assert!(!rig.may_stop());
     rig
 }
@@ -144,7 +152,88 @@ fn a_stop_waits_50_seconds_for_a_board_that_has_stopped_cleanly() {
 fn a_stop_goes_on_when_the_missing_board_is_back() {
     let mut rig = stopping_second();
     rig.open(3);
+    rig.receive(3, Frame::Stay);
     assert!(rig.may_stop());
+}
+
+#[test]
+fn a_stop_waits_for_a_board_that_hangs_with_an_open_link() {
+    let mut rig = Rig::new(3, &[2, 3]);
+    rig.input(MemberInput::Leave);
+    rig.receive(2, Frame::Stay);
+    rig.follow(10, 9);
+    assert!(!rig.may_stop());
+
+    rig.receive(3, Frame::Stay);
+    assert!(rig.may_stop());
+}
+
+#[test]
+fn a_standby_stays_if_the_other_one_was_stopped_in_the_same_instant() {
+    let mut rig = Rig::new(3, &[2, 3]);
+    rig.heartbeat(1, 9);
+    rig.input(MemberInput::Leave);
+    rig.receive(2, Frame::Stay);
+    rig.receive(3, Frame::Leave);
+    rig.receive(2, Frame::Leave);
+    assert!(!rig.may_stop());
+
+    rig.close(2);
+    assert!(rig.may_stop());
+}
+
+#[test]
+fn an_answer_counts_only_while_its_link_lasts() {
+    let mut rig = Rig::new(3, &[2, 3]);
+    rig.input(MemberInput::Leave);
+    rig.receive(3, Frame::Stay);
+    rig.close(3);
+    rig.open(3);
+    rig.receive(2, Frame::Stay);
+    assert!(!rig.may_stop());
+}
+
+#[test]
+fn a_board_says_that_it_stays_only_until_it_is_asked_to_stop() {
+    let says_stay =
+        |output: &MemberOutput| matches!(output, MemberOutput::Send { to: BoardId(3), frame: Frame::Stay });
+    let mut rig = Rig::new(3, &[2, 3]);
+    rig.receive(3, Frame::Leave);
+    assert!(rig.has_output(says_stay));
+
+    rig.input(MemberInput::Leave);
+    rig.receive(3, Frame::Leave);
+    assert!(!rig.has_output(says_stay));
+}
+
+#[test]
+fn a_stop_expects_no_answer_from_a_board_of_the_last_release() {
+    for (features, may_stop) in [(DataFeatures::LAST_RELEASE, true), (DataFeatures::ALL, false)] {
+        let mut rig = Rig::new(3, &[2, 3]);
+        let row = PeerInfo { features: Some(features.0), ..PeerInfo::default() };
+        let mut table = GossipTable::new(rig.now, BoardId(3), 1, row);
+        table.handle_opened(BoardId(1));
+        rig.receive(3, Frame::Gossip(table.poll_output().unwrap().1.into()));
+
+        rig.input(MemberInput::Leave);
+        rig.receive(2, Frame::Stay);
+        assert_eq!(rig.may_stop(), may_stop);
+    }
+}
+
+#[test]
+fn only_a_stop_that_lasts_says_that_it_waits() {
+    let says_so =
+        |output: &MemberOutput| matches!(output, MemberOutput::Notice(OperatorNotice::WaitsToStop { .. }));
+    for (answering, waits) in [(&[2, 3][..], false), (&[2], true)] {
+        let mut rig = Rig::new(3, &[2, 3]);
+        rig.input(MemberInput::Leave);
+        for board in answering {
+            rig.receive(*board, Frame::Stay);
+        }
+        rig.pass(Duration::from_secs(2));
+        assert_eq!(rig.has_output(says_so), waits);
+    }
 }
 
 #[test]
