@@ -28,9 +28,6 @@ const KEPT_NAME: &str = "wiring";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
-/// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. Without `sources`,
-/// the Python package of 0.1.5 leaves out the key `source` of each MQTT egress.
-const QUESTION: &str = r#"{"sources": true}"#;
 /// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
 /// half of the service's `TimeoutStartSec`.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,7 +64,7 @@ fn import(
         .envs(variables.iter().cloned())
         .envs(interpreter::search_path().map(|path| ("PATH", path)))
         .env("PYTHONBREAKPOINT", "0")
-        .env(REVIEW_VARIABLE, QUESTION)
+        .env(REVIEW_VARIABLE, "1")
         .env_remove("NOTIFY_SOCKET")
         // This import must not report the files that it opens to `dev`; only the serving program does.
         .env_remove(OPENED_FILES_VARIABLE)

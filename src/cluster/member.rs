@@ -553,7 +553,7 @@ impl Member {
         if self.follows() {
             self.followed_at = Some(now);
         }
-        if let Some(output) = self.leaving.poll_output(now, self.own, &self.membership, &self.table) {
+        if let Some(output) = self.leaving.poll_output(now, self.own, &self.membership) {
             self.emit(output);
         }
     }

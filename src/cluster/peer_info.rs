@@ -28,7 +28,7 @@ use super::checkpoint::{CheckpointHash, ReportedCheckpoints};
 use super::members::{BoardId, MEMBERS_MAX, Members};
 
 /// What a board reports about itself, as a CBOR array. Later versions append optional fields. The numbers
-/// 21, 27, 30 and 31 must not be used again, because version 0.1.5 still sends them.
+/// 21, 27, 30 and 31 are free.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct PeerInfo {
     /// The host name, which need not be unique.
@@ -81,8 +81,7 @@ pub struct PeerInfo {
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
     #[n(15)]
     pub is_log_damaged: Option<bool>,
-    /// The port of the module's MQTT listener, or 0 if it has none. Version 0.1.5 takes a board that omits
-    /// this for one that cannot read the listener's data.
+    /// The port of the module's MQTT listener, if it has one. Version 0.1.6 sends 0 in place of `None`.
     #[n(16)]
     pub listener_port: Option<u16>,
     /// The listener's address, if it is bound to one specific address of the board and not to all interfaces.
@@ -438,13 +437,6 @@ impl GossipTable {
             .filter(|row| row.board != self.own)
             .for_each(|row| row.peer_info.died_on.clear());
     }
-}
-
-/// The features that `board` states in these rows of gossip; `None` if its row is not among them. A version
-/// that does not state them counts as having none.
-pub fn features_in_gossip(bytes: &[u8], board: BoardId) -> Option<DataFeatures> {
-    let row = decode(bytes).ok()?.into_iter().find(|row| row.board == board)?;
-    Some(DataFeatures(row.peer_info.features.unwrap_or(0)))
 }
 
 fn decode(bytes: &[u8]) -> Result<Vec<PeerEntry>, MalformedPeerInfo> {

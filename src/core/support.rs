@@ -3,7 +3,7 @@
 use crate::limits::SizeLimits;
 
 /// The oldest version whose boards form one cluster with boards of this version.
-pub const LAST_RELEASE: &str = "0.1.5";
+pub const LAST_RELEASE: &str = "0.1.6";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterCapabilities {
@@ -34,15 +34,8 @@ impl ClusterCapabilities {
 /// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
-    /// [Lists of message ids](crate::connector::id::RecentIds) with fingerprints of the payloads, and the
-    /// archives of their bursts.
-    MessageIdFingerprints = 13,
-    /// The stored index of dead letters, which a group needs beyond those that are indexed in memory.
-    LetterIndex,
-    /// The frame with which a board tells one that wants to stop that it keeps running.
-    StayFrame,
-    /// A new feature goes before this variant.
-    End,
+    /// A new feature goes before this variant, and the first one takes over its number.
+    End = 16,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.
@@ -52,7 +45,7 @@ pub struct DataFeatures(pub u8);
 impl DataFeatures {
     pub const ALL: Self = Self::before(DataFeature::End);
     /// What [`LAST_RELEASE`] understands. A board with fewer features counts as unreachable.
-    pub const LAST_RELEASE: Self = Self(13);
+    pub const LAST_RELEASE: Self = Self(16);
 
     pub const fn before(feature: DataFeature) -> Self {
         Self(feature as u8)

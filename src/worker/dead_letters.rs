@@ -30,7 +30,6 @@ use fogfun_core::state::key::{Key, KeyKind, kind_prefix};
 use fogfun_core::state::value::{
     DeadLetter, decode_counter, decode_dead_letter, encode_counter, encode_dead_letter,
 };
-use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::wiring::DeadLetterOverflowPolicy;
@@ -81,8 +80,8 @@ impl DeadLetters {
         }
     }
 
-    pub(crate) fn set_support(&mut self, features: DataFeatures, is_short_of_room: bool) {
-        self.bounds.set_support(features, is_short_of_room);
+    pub(crate) fn set_short_of_room(&mut self, is_short_of_room: bool) {
+        self.bounds.set_short_of_room(is_short_of_room);
     }
 
     /// The number of dead letters that are not quiet.
@@ -285,7 +284,6 @@ impl DeadLetters {
     ) -> Result<(), BaseError> {
         for (name, tally) in self.index.recover(key_group, storage)? {
             self.groups.entry(name).or_default().add_tally(key_group, tally);
-            self.bounds.note_stored_index();
         }
         if !self.index.stored().contains(&key_group) {
             scan_unchecked(storage, &kind_prefix(key_group, KeyKind::DeadLetter), &[], &mut |key, value| {
@@ -369,7 +367,6 @@ impl DeadLetters {
         if outgrows_memory && !self.index.stored().contains(&key_group) {
             let tallies = self.groups.iter().map(|(name, group)| (name, group.tally_in(key_group)));
             self.index.store_part(key_group, tallies.filter(|(_, tally)| tally.letters > 0), writer);
-            self.bounds.note_stored_index();
         }
 
         let group = self.groups.entry(name.clone()).or_default();

@@ -428,7 +428,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.expiry.note_written(1);
         self.account.set_log_full(start.is_log_full);
         self.connectors.set_features(start.features);
-        self.dead_letters.set_support(start.features, false);
 
         let Self { passes, storage, instances, timers, dead_letters, .. } = self;
         let unfinished =
@@ -599,7 +598,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             Broadcast::Support(support) => {
                 self.change_sizes(support.sizes);
                 self.connectors.set_features(support.features);
-                self.dead_letters.set_support(support.features, support.is_short_of_room);
+                self.dead_letters.set_short_of_room(support.is_short_of_room);
             }
             Broadcast::SameModule => self.passes.migrator.on_same_module(now),
             Broadcast::NameChecked(index, check) => {

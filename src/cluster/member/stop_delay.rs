@@ -13,12 +13,10 @@
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::io::{MemberOutput, OperatorNotice};
 use crate::members::BoardId;
 use crate::membership::Membership;
-use crate::peer_info::GossipTable;
 
 #[derive(Default)]
 pub(super) struct StopDelay {
@@ -82,10 +80,9 @@ impl StopDelay {
         now: Instant,
         own: BoardId,
         membership: &Membership,
-        table: &GossipTable,
     ) -> Option<MemberOutput> {
         let until = self.until?;
-        if until <= now || self.may_leave(own, membership, table) {
+        if until <= now || self.may_leave(own, membership) {
             self.until = None;
             self.notice_at = None;
             return Some(MemberOutput::MayStop);
@@ -95,7 +92,7 @@ impl StopDelay {
         Some(MemberOutput::Notice(OperatorNotice::WaitsToStop { seconds: WAIT_MAX.as_secs() }))
     }
 
-    fn may_leave(&self, own: BoardId, membership: &Membership, table: &GossipTable) -> bool {
+    fn may_leave(&self, own: BoardId, membership: &Membership) -> bool {
         let Some(status) = membership.status() else { return true };
         let voters = status.members.voters.iter().copied();
         let majority = status.members.majority();
@@ -110,15 +107,8 @@ impl StopDelay {
         }
 
         let has_all = |board: &BoardId| membership.is_here(*board) && status.has_all(*board);
-        let has_answered = |board: &BoardId| self.answered.contains(board) || never_answers(*board, table);
-        stay.filter(has_all).filter(has_answered).count() >= majority
+        stay.filter(has_all).filter(|board| self.answered.contains(board)).count() >= majority
     }
-}
-
-/// Whether the version of `board` does not know the frame `Stay`.
-fn never_answers(board: BoardId, table: &GossipTable) -> bool {
-    let features = table.get(board).and_then(|row| row.features);
-    features.is_some_and(|features| !DataFeatures(features).has(DataFeature::StayFrame))
 }
 
 /// The longest delay of a requested stop. It is shorter than the stop timeouts of the systemd unit and the

@@ -1,6 +1,5 @@
 //! Tests one member, whose peers the test plays.
 
-use fogfun_core::support::DataFeatures;
 use fogfun_store::{LogFill, TermAndVote};
 
 use super::*;
@@ -204,21 +203,6 @@ fn a_board_says_that_it_stays_only_until_it_is_asked_to_stop() {
     rig.input(MemberInput::Leave);
     rig.receive(3, Frame::Leave);
     assert!(!rig.has_output(says_stay));
-}
-
-#[test]
-fn a_stop_expects_no_answer_from_a_board_of_the_last_release() {
-    for (features, may_stop) in [(DataFeatures::LAST_RELEASE, true), (DataFeatures::ALL, false)] {
-        let mut rig = Rig::new(3, &[2, 3]);
-        let row = PeerInfo { features: Some(features.0), ..PeerInfo::default() };
-        let mut table = GossipTable::new(rig.now, BoardId(3), 1, row);
-        table.handle_opened(BoardId(1));
-        rig.receive(3, Frame::Gossip(table.poll_output().unwrap().1.into()));
-
-        rig.input(MemberInput::Leave);
-        rig.receive(2, Frame::Stay);
-        assert_eq!(rig.may_stop(), may_stop);
-    }
 }
 
 #[test]

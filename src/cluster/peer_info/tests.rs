@@ -211,7 +211,7 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     let table = |board, row| GossipTable::new(Instant::MIN, BoardId(board), 1, row);
     let mut own = table(1, PeerInfo::for_this_version(900 * MIB));
     let newer = PeerInfo { features: Some(u8::MAX), ..PeerInfo::for_this_version(500 * MIB) };
-    let released = PeerInfo { features: Some(13), ..PeerInfo::for_this_version(950 * MIB) };
+    let released = PeerInfo { features: Some(16), ..PeerInfo::for_this_version(950 * MIB) };
     for mut other in [table(2, newer), table(3, PeerInfo::default()), table(4, released)] {
         other.handle_opened(BoardId(1));
         own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
@@ -221,7 +221,7 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
         features,
         sizes: SizeLimits::from_memory(memory_mib * MIB),
     };
-    let unknown = support(DataFeatures(14), 700);
+    let unknown = support(DataFeatures::LAST_RELEASE, 700);
     let found = |boards: &[u64]| own.support(&Members::new(boards.iter().copied().map(BoardId)), unknown);
     assert_eq!(found(&[1]), support(DataFeatures::ALL, 900));
     assert_eq!(found(&[1, 2]), support(DataFeatures::ALL, 500));

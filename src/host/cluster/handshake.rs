@@ -14,7 +14,7 @@
 //! | 8 | the age of the process in microseconds |
 //! | 1 | the number of processes that the board knows to be [shut out](fogfun_cluster::twins) |
 //! | 8 each | their random numbers |
-//! | 1 | the board's [`DataFeatures`]. Version 0.1.5 ends before this field |
+//! | 1 | the board's [`DataFeatures`]. A board that omits them is too old |
 //!
 //! Numbers are little-endian. Later versions may append fields.
 
@@ -37,13 +37,12 @@ pub(super) struct HandshakeMessage {
     /// How long the sender's process has been running.
     pub(super) age_us: u64,
     pub(super) shut_out: Vec<u64>,
-    pub(super) features: Option<DataFeatures>,
+    pub(super) features: DataFeatures,
 }
 
 impl HandshakeMessage {
     pub(super) fn new(sender: ProcessIntroduction, port: u16, host: String, cluster: u64) -> Self {
         let ProcessIntroduction { board, process, is_checking, age_us, shut_out } = sender;
-        let features = Some(DataFeatures::ALL);
         Self {
             board: board.0,
             start: process,
@@ -53,7 +52,7 @@ impl HandshakeMessage {
             cluster,
             age_us,
             shut_out,
-            features,
+            features: DataFeatures::ALL,
         }
     }
 
@@ -80,7 +79,7 @@ impl HandshakeMessage {
         let count = u8::try_from(shut_out.len()).unwrap_or(u8::MAX);
         bytes.push(count);
         bytes.extend(shut_out.iter().take(count.into()).flat_map(|process| process.to_le_bytes()));
-        bytes.extend(features.map(|features| features.0));
+        bytes.push(features.0);
         bytes.into()
     }
 
@@ -102,7 +101,7 @@ impl HandshakeMessage {
         let (host, rest) = rest.split_at_checked(usize::from(*length)).ok_or_else(invalid)?;
         let (checks, rest) = rest.split_first().ok_or_else(invalid)?;
         let (cluster, rest) = rest.split_first_chunk().ok_or_else(invalid)?;
-        // A build that ends here must get as far as its gossip, so that it is named as too old.
+        // A build that ends here must get a link, so that it is named as too old.
         let (age_us, rest) = rest.split_first_chunk().unwrap_or((&[u8::MAX; 8], &[0]));
         let (count, rest) = rest.split_first().ok_or_else(invalid)?;
         let (shut_out, rest) = rest.split_at_checked(8 * usize::from(*count)).ok_or_else(invalid)?;
@@ -116,7 +115,7 @@ impl HandshakeMessage {
             cluster: u64::from_le_bytes(*cluster),
             age_us: u64::from_le_bytes(*age_us),
             shut_out: shut_out.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect(),
-            features: rest.first().copied().map(DataFeatures),
+            features: DataFeatures(rest.first().copied().unwrap_or(0)),
         })
     }
 }
@@ -140,7 +139,7 @@ mod tests {
             cluster: 4,
             age_us: 5,
             shut_out: vec![6],
-            features: Some(DataFeatures(15)),
+            features: DataFeatures(15),
         };
         let earliest =
             b"fogfun\x01\0\x02\x01\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\xa5\x1b\x05attic\x01\x04\0\0\0\0\0\0\0";
@@ -151,8 +150,9 @@ mod tests {
 
         let later = [&bytes[..], b"more"].concat();
         assert_eq!(HandshakeMessage::decode(&later).as_ref(), Ok(&handshake));
-        assert_eq!(HandshakeMessage::decode(&released), Ok(HandshakeMessage { features: None, ..handshake }));
-        assert_eq!(HandshakeMessage::decode(earliest).unwrap().features, None);
+        let without_features = HandshakeMessage { features: DataFeatures(0), ..handshake };
+        assert_eq!(HandshakeMessage::decode(&released), Ok(without_features));
+        assert_eq!(HandshakeMessage::decode(earliest).unwrap().features, DataFeatures(0));
 
         HandshakeMessage::decode(&released[..released.len() - 1]).unwrap_err();
         for end in 0..earliest.len() {

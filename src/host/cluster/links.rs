@@ -14,7 +14,8 @@
 //!   are at most [`HANDSHAKES_MAX`] such clients.
 //! - Only [`PeerLinks::turn`] blocks. Frames, queues and handshakes are bounded.
 //! - A frame may be lost when its link closes or its queue is full. Frames on one link stay in order.
-//! - A board that is too old counts as having no link: see `release_check`.
+//! - A board that is older than the last release could misread what this one stores. Its link stays open, so
+//!   that `status` can name it while it runs, but carries nothing in either direction and causes no event.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -33,10 +34,10 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::LinkFailure;
 use fogfun_core::admin::status::{LinkStatus, LinksStatus};
 use fogfun_core::limits::Limit;
+use fogfun_core::support::{DataFeatures, LAST_RELEASE};
 use fogfun_process::bell::PollWaker;
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
-use release_check::PeerRelease;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
 
@@ -161,7 +162,7 @@ struct PeerLink {
     /// The random number that the peer's process chose at its start. It changes when the peer restarts.
     start: u64,
     address: SocketAddr,
-    release: PeerRelease,
+    is_supported: bool,
     /// When bytes last arrived.
     heard: Instant,
     frames_dropped: u64,
@@ -219,8 +220,14 @@ impl PeerLinks {
 
     /// The connected boards.
     pub fn boards(&self) -> Vec<u64> {
-        let supported = self.links.iter().filter(|(_, link)| link.release.is_supported());
+        let supported = self.links.iter().filter(|(_, link)| link.is_supported);
         supported.map(|(board, _)| *board).collect()
+    }
+
+    /// The names of the running boards that are too old for a link.
+    pub fn too_old(&self) -> Vec<String> {
+        let too_old = self.links.iter().filter(|(_, link)| !link.is_supported);
+        too_old.filter_map(|(board, _)| self.name_of(*board)).collect()
     }
 
     /// The addresses of this board's and the other board's end of their link.
@@ -288,7 +295,7 @@ impl PeerLinks {
 
     /// Queues a frame; it leaves with the next [`turn`](Self::turn). Without a link it is dropped.
     pub fn send(&mut self, board: u64, frame: Bytes) {
-        let Some(link) = self.links.get_mut(&board).filter(|link| link.release.is_supported()) else {
+        let Some(link) = self.links.get_mut(&board).filter(|link| link.is_supported) else {
             return;
         };
         let Some(contact) = self.connections.get_mut(&link.connection) else { return };
@@ -508,7 +515,7 @@ impl PeerLinks {
             && let Some(link) = self.links.get_mut(&board)
         {
             link.heard = now;
-            if link.release.is_supported() {
+            if link.is_supported {
                 self.events.push_back(LinkEvent::Heard { board });
             }
         }
@@ -605,25 +612,41 @@ impl PeerLinks {
             self.met.clear();
         }
         self.met.insert(board, (address, other.host));
+
+        let is_supported = other.features >= DataFeatures::LAST_RELEASE;
         let link = PeerLink {
             connection: number,
             start: other.start,
             address,
-            release: PeerRelease::Unknown(Vec::new()),
+            is_supported,
             heard: Instant::now(),
             frames_dropped: 0,
             largest_bytes: 0,
         };
         if let Some(before) = self.links.insert(board, link) {
             self.connections.remove(&before.connection);
-            // The same process replaces its link without a gap, unless the new one must wait for gossip.
-            let is_seamless = before.start == other.start && other.features.is_some();
-            if before.release.is_supported() && !is_seamless {
+            // The same process replaces its link without a gap.
+            if before.is_supported && before.start != other.start {
                 self.events.push_back(LinkEvent::Closed { board });
             }
         }
-        if let Some(features) = other.features {
-            self.judge_release(board, features);
+
+        if is_supported {
+            self.events.push_back(LinkEvent::Opened { board });
+        } else {
+            let name = self.name_of(board).unwrap_or_default();
+            let text = format!(
+                "{name} runs a FogFun older than {LAST_RELEASE}, so it counts as unreachable: \
+                 `fogfun status` has the steps"
+            );
+            self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::BoardTooOld, text });
+        }
+    }
+
+    /// Passes a frame on, unless its sender is too old.
+    fn on_frame(&mut self, board: u64, frame: Bytes) {
+        if self.links.get(&board).is_some_and(|link| link.is_supported) {
+            self.events.push_back(LinkEvent::Frame { board, frame });
         }
     }
 
@@ -636,7 +659,7 @@ impl PeerLinks {
         let Some(contact) = self.connections.remove(&number) else { return };
         match (contact.stage, contact.origin) {
             (HandshakeStage::Linked(board), _) => {
-                if self.links.remove(&board).is_some_and(|link| link.release.is_supported()) {
+                if self.links.remove(&board).is_some_and(|link| link.is_supported) {
                     self.events.push_back(LinkEvent::Closed { board });
                 }
                 self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
@@ -707,6 +730,5 @@ const KNOWN_TIME: Duration = Duration::from_secs(300);
 const KNOWN_MAX: usize = 64;
 
 mod clone_check;
-mod release_check;
 #[cfg(test)]
 mod tests;

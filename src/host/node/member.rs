@@ -329,7 +329,7 @@ impl BoardContext {
                 code: Some(Vec::new()),
                 repaired_ms: Some(repairs.at_ms),
                 twin_of: standing.is_twin.then_some(BoardId(recovered.identity)),
-                listener_port: Some(listener.map_or(0, |listener| listener.port)),
+                listener_port: listener.map(|listener| listener.port),
                 listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
                 http_ports: Some(http_ports(&self.application)).filter(|ports| !ports.is_empty()),
                 ..PeerInfo::for_this_version(self.worker_memory_bytes)

@@ -51,7 +51,7 @@ pub(super) struct SessionValue {
     /// The number of results that are sent again because of a restore. Set until the operator accepts that.
     #[n(8)]
     pub(super) repeated: Option<u64>,
-    /// The entries of an ingress's `topics`. Versions up to 0.1.5 ignore and omit them.
+    /// The entries of an ingress's `topics`. Versions up to 0.1.5 have stored none.
     #[cbor(n(9), skip_if = "Vec::is_empty")]
     pub(super) entries: Vec<StoredEntry>,
     /// The number of the first QoS 2 record that the newest of the `entries` could get, unless that is 0.

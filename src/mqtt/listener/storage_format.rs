@@ -110,8 +110,8 @@ pub(super) struct StoredFilter<'a> {
     /// skipped.
     #[n(4)]
     pub(super) sent_ahead: Option<Vec<u64>>,
-    /// Only under the empty filter of an ingress: the entries of its `topics`. Versions up to 0.1.5 delete
-    /// that key when they start.
+    /// Only under the empty filter of an ingress: the entries of its `topics`. Versions up to 0.1.5 have
+    /// stored none.
     #[n(5)]
     pub(super) entries: Option<Vec<StoredEntry>>,
 }

@@ -23,7 +23,6 @@ pub(super) struct EgressSettings {
 
 #[derive(Serialize, Deserialize, Default, PartialEq)]
 struct StoredSettings {
-    /// Versions up to 0.1.5 take this for an egress that is gone, and delete it.
     #[serde(rename = "fogfun/plain-fields")]
     restored: Option<RestoredSessions>,
     #[serde(flatten)]

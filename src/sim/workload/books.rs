@@ -588,7 +588,7 @@ const DEAD_LETTER_SHARE_BYTES_FEW: u64 = 2_048;
 const QUEUE_FEW: usize = 8;
 
 /// Lets only a few dead letters fit into memory, so that their index is stored. The seed draws whether all of
-/// them fit into their share, whether some do, or whether there is no share, as beside an older board.
+/// them fit into their share, whether some do, or whether there is no share.
 fn leave_little_room_for_dead_letters(plan: &mut SimulationPlan) {
     let mut random = fastrand::Rng::with_seed(plan.seed ^ 0xdead1e77);
     let limits = &mut plan.limits;

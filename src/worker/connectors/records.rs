@@ -476,7 +476,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut new_id = None;
         if let Some(key) = record.repeat_key.take() {
             let owner = slot.home.as_ref().map_or(id, |home| home.address.id());
-            let check = MessageIdCheck::new(now, owner, &key, self.connectors.features, &self.storage)
+            let check = MessageIdCheck::new(now, owner, &key, &self.storage)
                 .map_err(|error| DeadLetterReason::new(DeadLetterKind::Storage, error))?;
             match check.found() {
                 IdMatch::New => new_id = Some(check),

@@ -2,15 +2,13 @@
 //!
 //! | group | bound |
 //! |---|---|
-//! | any, while a board cannot read a stored index | what is indexed in memory, within the floor |
-//! | refused results, which wait in their backlog instead | the same |
+//! | refused results, which wait in their backlog instead | what is indexed in memory, within the floor |
 //! | quiet letters, expired results | the floor |
 //! | any other, while a board is short of room | the floor, or its present size if that is more |
 //! | any other | the share that these groups have together, and at least the floor |
 
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::limits::{DEAD_LETTERS_FIRST, VALUE_BYTES_DEFAULT, WorkerLimits};
-use fogfun_core::support::{DataFeature, DataFeatures};
 
 use super::LetterGroupKey;
 use super::group::LetterGroup;
@@ -20,9 +18,6 @@ pub(super) struct LetterBounds {
     in_memory_max: usize,
     floor_bytes: u64,
     share_bytes: u64,
-    all_boards_read_index: bool,
-    /// If so, an older board must not make a group shrink to what fits into memory.
-    has_stored_index: bool,
     is_short_of_room: bool,
 }
 
@@ -39,20 +34,12 @@ impl LetterBounds {
             in_memory_max: limits.dead_letters_max,
             floor_bytes: limits.dead_letter_bytes_max as u64,
             share_bytes: limits.dead_letter_share_bytes,
-            all_boards_read_index: false,
-            has_stored_index: false,
             is_short_of_room: false,
         }
     }
 
-    /// Takes note of what the boards support. An older board counts as short of room.
-    pub(super) fn set_support(&mut self, features: DataFeatures, is_short_of_room: bool) {
-        self.all_boards_read_index = features.has(DataFeature::LetterIndex);
-        self.is_short_of_room = is_short_of_room || !self.all_boards_read_index;
-    }
-
-    pub(super) fn note_stored_index(&mut self) {
-        self.has_stored_index = true;
+    pub(super) fn set_short_of_room(&mut self, is_short_of_room: bool) {
+        self.is_short_of_room = is_short_of_room;
     }
 
     /// How many of a group's oldest letters are never dropped.
@@ -112,8 +99,7 @@ impl LetterBounds {
     }
 
     fn bound_of(&self, name: &LetterGroupKey) -> GroupBound {
-        let may_store_index = self.share_bytes > 0 && (self.all_boards_read_index || self.has_stored_index);
-        if !may_store_index || DeadLetterKind::Refused == name.kind.as_str() {
+        if self.share_bytes == 0 || DeadLetterKind::Refused == name.kind.as_str() {
             GroupBound::Memory
         } else if name.is_quiet() || DeadLetterKind::Expired == name.kind.as_str() {
             GroupBound::Floor

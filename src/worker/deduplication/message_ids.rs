@@ -14,7 +14,6 @@ use fogfun_core::connector::id::{ArchiveChange, DeduplicationKey, IdMatch, Recen
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{DeadLetter, Envelope};
-use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::Address;
 
 use super::archive::{self, BlockWrite, BurstArchive};
@@ -37,7 +36,6 @@ impl MessageIdCheck {
         now: Instant,
         owner: &str,
         key: &DeduplicationKey,
-        features: DataFeatures,
         storage: &Storage<impl BaseRead>,
     ) -> Result<Self, BaseError> {
         let list_key = Key::Seen { id: owner, scope: &key.scope }.to_vec();
@@ -51,23 +49,17 @@ impl MessageIdCheck {
         }
 
         let now_ms = now.as_millis();
-        let has_fingerprints = features.has(DataFeature::MessageIdFingerprints);
-        let mut is_list_changed = true;
-        let mut block_writes = Vec::new();
-        match found {
-            IdMatch::Repeat if list.is_newest(record) || !has_fingerprints => {
-                is_list_changed = list.renew(now_ms);
-            }
-            IdMatch::New if !has_fingerprints => list.insert_without_payload(now_ms, record, key.remembered),
-            _ => match list.insert(now_ms, record, found, key.remembered) {
-                ArchiveChange::None => {}
-                ArchiveChange::Add(batch) => {
-                    block_writes = archive.add(batch, list.expires_at_ms(), storage)?
-                }
-                ArchiveChange::Delete => block_writes = archive.delete(),
-            },
+        if list.is_newest(record) {
+            let is_list_changed = list.renew(now_ms);
+            return Ok(Self { found, list_key, list, is_list_changed, block_writes: Vec::new() });
         }
-        Ok(Self { found, list_key, list, is_list_changed, block_writes })
+
+        let block_writes = match list.insert(now_ms, record, found, key.remembered) {
+            ArchiveChange::None => Vec::new(),
+            ArchiveChange::Add(batch) => archive.add(batch, list.expires_at_ms(), storage)?,
+            ArchiveChange::Delete => archive.delete(),
+        };
+        Ok(Self { found, list_key, list, is_list_changed: true, block_writes })
     }
 
     pub(crate) fn found(&self) -> IdMatch {

@@ -19,7 +19,7 @@ use fogfun_core::remote::call::{CallAttempt, CallOutcome};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::read_sections;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::{ClusterCapabilities, DataFeatures};
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
@@ -410,11 +410,6 @@ impl Bench {
             }
             _ => {}
         }
-    }
-
-    pub(super) fn tell_features(&mut self, worker: usize, features: DataFeatures) {
-        let support = ClusterCapabilities { features, ..ClusterCapabilities::newest(self.limits.sizes) };
-        self.tell(worker, WorkerInput::Broadcast(Broadcast::Support(support)));
     }
 
     pub(super) fn tell(&mut self, worker: usize, input: WorkerInput) {

@@ -10,7 +10,7 @@ use fogfun_core::function::FunctionError;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::{ClusterCapabilities, DataFeature, DataFeatures};
+use fogfun_core::support::ClusterCapabilities;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::Headers;
 
@@ -77,8 +77,9 @@ impl Plant {
         }
     }
 
-    fn tell(&mut self, features: DataFeatures, is_short_of_room: bool) {
-        let support = ClusterCapabilities { features, sizes: self.bench.limits.sizes, is_short_of_room };
+    fn tell_short_of_room(&mut self, is_short_of_room: bool) {
+        let support =
+            ClusterCapabilities { is_short_of_room, ..ClusterCapabilities::newest(self.bench.limits.sizes) };
         self.bench.tell(0, WorkerInput::Broadcast(Broadcast::Support(support)));
     }
 
@@ -237,35 +238,18 @@ fn the_status_warns_at_half_and_then_only_the_largest_group_loses_its_oldest_aft
 
 #[test]
 fn while_a_board_is_short_of_room_groups_above_the_floor_neither_grow_nor_shrink() {
-    let older = DataFeatures::before(DataFeature::LetterIndex);
-    for (features, is_short_of_room) in [(DataFeatures::ALL, true), (older, false)] {
-        let mut plant = Plant::new();
-        plant.fail("test/a", 300);
-        plant.tell(features, is_short_of_room);
-        plant.fail("test/a", 100);
-        plant.fail("test/b", 200);
-        let letters = plant.group("test/a").letters;
-        assert!((299..=300).contains(&letters), "{letters}");
-        assert!((120..128).contains(&plant.group("test/b").letters));
-
-        plant.tell(DataFeatures::ALL, false);
-        plant.fail("test/a", 50);
-        assert_eq!(plant.group("test/a").letters, letters + 50);
-    }
-}
-
-#[test]
-fn a_rolling_upgrade_keeps_its_letters_and_stores_no_index_until_every_board_reads_it() {
     let mut plant = Plant::new();
-    plant.tell(DataFeatures::before(DataFeature::LetterIndex), false);
-    plant.fail("test/a", 50);
-    assert_eq!(plant.index_keys(), 0);
-
-    plant.bench.restart(1);
+    plant.fail("test/a", 300);
+    plant.tell_short_of_room(true);
     plant.fail("test/a", 100);
-    plant.bench.restart(1);
-    assert_eq!(plant.kept("test/a"), Vec::from_iter((0..10).chain(20..150)));
-    assert_eq!((plant.group("test/a").letters, plant.group("test/a").dropped), (140, 10));
+    plant.fail("test/b", 200);
+    let letters = plant.group("test/a").letters;
+    assert!((299..=300).contains(&letters), "{letters}");
+    assert!((120..128).contains(&plant.group("test/b").letters));
+
+    plant.tell_short_of_room(false);
+    plant.fail("test/a", 50);
+    assert_eq!(plant.group("test/a").letters, letters + 50);
 }
 
 #[test]

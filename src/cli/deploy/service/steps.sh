@@ -62,24 +62,11 @@ install_package() {
     return 1
 }
 
-# A unit that a `deploy` of 0.1.1 has stored makes the share itself writable, which prevents a start while it is dead.
-update_writable_path() {
-    local path
-    path=$(content $drop_ins/deploy.conf | sed -n 's/^ReadWritePaths=-//p')
-    [ "$path" ] || return 0
-    path=$(writable_path "$path")
-    # If that path is dead too, this run gets here only because it turns the snapshots off or moves them.
-    [ -z "$(failure_of "$path")" ] || path=$data
-    { sed /^ReadWritePaths=/d $drop_ins/deploy.conf; echo "ReadWritePaths=-$path"; } | write $drop_ins/deploy.conf
-    systemctl daemon-reload
-}
-
 # Takes the package from standard input.
 upgrade() {
     mkdir -p $home
     cat >$home/fogfun.deb
     # The package restarts the node.
-    update_writable_path
     install_package $home/fogfun.deb
     rm $home/fogfun.deb
     if [ "$(installed)" ] && [ "$(service_word 1)" != /usr/bin/fogfun ]; then

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | short | 8 | 48 bits of the id's hash, and 16 of the payload's |
 //! | long | 12 | the short form, and 16 more bits of each hash |
-//! | without a payload | 8 | 64 bits of the id's hash, as versions before fingerprints write it |
+//! | without a payload | 8 | 64 bits of the id's hash, as versions up to 0.1.5 have stored it |
 //!
 //! The short form suits a list of some dozen ids. Among the 65,536 ids of a burst, it would mistake one new
 //! id in four billion for a used one. A short entry that is stored in the long form ends with four zeros.
@@ -86,7 +86,7 @@ impl RecordHashes {
         self.entry
     }
 
-    pub(super) fn entry_without_payload(self) -> IdEntry {
+    fn entry_without_payload(self) -> IdEntry {
         IdEntry { short: self.id, extension: 0 }
     }
 

@@ -157,13 +157,6 @@ impl RecentIds {
         if self.has_burst { ArchiveChange::None } else { self.trim(remembered) }
     }
 
-    /// Remembers a new id in the form that older boards read, which has no fingerprint of the payload.
-    pub fn insert_without_payload(&mut self, now_ms: u64, record: RecordHashes, remembered: u16) {
-        self.busy_until_ms = now_ms;
-        self.entries.push(record.entry_without_payload());
-        self.entries.drain(..self.entries.len().saturating_sub(remembered.max(1).into()));
-    }
-
     /// Whether the reuse just inserted makes so many in a row that they are probably new records.
     pub fn is_next_reuse_alarming(&self) -> bool {
         let row = if self.is_id_unchanged { &self.newest_id_reuses } else { &self.earlier_id_reuses };

@@ -2,8 +2,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use fogfun_cluster::Frame;
-use fogfun_cluster::peer_info::{GossipTable, PeerInfo};
-use fogfun_core::support::DataFeatures;
 
 use super::*;
 
@@ -226,7 +224,7 @@ fn clients_without_the_key_are_refused_and_counted_and_block_no_link() {
 }
 
 /// Opens a raw connection with the right key and the id `board`, on which a test can send anything.
-fn odd_board(boards: &mut [Board], board: u64, features: Option<DataFeatures>) -> Connection {
+fn odd_board(boards: &mut [Board], board: u64, features: DataFeatures) -> Connection {
     let (client, _) = ClusterKey::new(KEY).tls().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], boards[0].port()));
     let mut odd = Connection::dial(address, &client).unwrap();
@@ -255,7 +253,7 @@ fn odd_board(boards: &mut [Board], board: u64, features: Option<DataFeatures>) -
 #[test]
 fn half_a_frame_is_a_sign_of_life_and_one_too_long_ends_the_link() {
     let mut boards = [Board::new(9, &[])];
-    let mut odd = odd_board(&mut boards, 4, Some(DataFeatures::ALL));
+    let mut odd = odd_board(&mut boards, 4, DataFeatures::ALL);
     turn_until("its link", &mut boards, |boards| boards[0].linked() == [4]);
     boards[0].events.clear();
     // A valid length, followed by only a part of the frame.
@@ -268,47 +266,29 @@ fn half_a_frame_is_a_sign_of_life_and_one_too_long_ends_the_link() {
     assert_eq!(boards[0].frames().len(), 1);
 }
 
-/// Board 4, whose handshake states no features, sends what a released board sends when its link opens.
-fn released_board(boards: &mut [Board], features: Option<u8>) -> (Connection, [Bytes; 2]) {
-    let mut released = odd_board(boards, 4, None);
-    let mut table =
-        GossipTable::new(clock::now(), BoardId(4), 1, PeerInfo { features, ..PeerInfo::default() });
-    table.handle_opened(BoardId(9));
-    let frames = [Frame::Join.encode(), Frame::Gossip(table.poll_output().unwrap().1.into()).encode()];
-
-    released.push(frames[0].clone());
-    released.write().unwrap();
-    turn_until("its link", boards, |boards| boards[0].linked() == [4]);
-    assert!(boards[0].links.boards().is_empty() && boards[0].events.is_empty(), "its version is unknown");
-
-    released.push(frames[1].clone());
-    released.write().unwrap();
-    turn_until("a verdict", boards, |boards| !boards[0].events.is_empty());
-    (released, frames)
-}
-
 #[test]
-fn a_board_of_the_last_release_gets_its_link_with_its_first_gossip_and_loses_no_frame() {
+fn a_board_of_the_last_release_gets_its_link() {
     let mut boards = [Board::new(9, &[])];
-    let (_released, frames) = released_board(&mut boards, Some(13));
+    let _released = odd_board(&mut boards, 4, DataFeatures::LAST_RELEASE);
+    turn_until("a verdict", &mut boards, |boards| !boards[0].events.is_empty());
     assert_eq!(boards[0].events[0], LinkEvent::Opened { board: 4 });
-    assert_eq!(boards[0].frames(), frames);
     assert_eq!(boards[0].links.boards(), [4]);
     assert!(boards[0].links.too_old().is_empty());
 }
 
 #[test]
 fn an_older_board_is_named_while_it_runs_and_no_frame_passes_in_either_direction() {
-    for features in [None, Some(9), Some(12)] {
+    for features in [0, 15].map(DataFeatures) {
         let mut boards = [Board::new(9, &[])];
-        let (mut older, frames) = released_board(&mut boards, features);
+        let mut older = odd_board(&mut boards, 4, features);
+        turn_until("a verdict", &mut boards, |boards| !boards[0].events.is_empty());
         assert_eq!(boards[0].links.too_old(), ["attic"]);
         assert!(boards[0].links.boards().is_empty());
 
         boards[0].links.send(4, Frame::Join.encode());
         assert_eq!(boards[0].links.status().links[0].waiting_bytes, 0);
 
-        older.push(frames[0].clone());
+        older.push(Frame::Join.encode());
         older.write().unwrap();
         drop(older);
         turn_until("its end", &mut boards, |boards| boards[0].links.too_old().is_empty());

@@ -61,9 +61,6 @@ impl RetainedForIngresses {
             all.recover_ingress(*ingress, config, &mut stored, context);
         }
 
-        if stored.remove(&mark_key()).is_none() {
-            context.worker.keys().write(mark_key(), Some(to_cbor(&StoredFilter::default())));
-        }
         for key in stored.into_keys() {
             context.worker.keys().write(key, None);
         }
@@ -160,10 +157,4 @@ fn decode(value: &[u8]) -> StoredFilter<'_> {
 fn write_cursor(key: Vec<u8>, filter: &str, after: Option<&[u8]>, context: &mut ListenerContext<'_>) {
     let value = StoredFilter { filter, retained_after: after.map(Into::into), ..StoredFilter::default() };
     context.worker.keys().write(key, Some(to_cbor(&value)));
-}
-
-/// The marker key that the listener stores with its first commit. Without it, a leader of version 0.1.5 would
-/// accept no clients while a member is silent.
-fn mark_key() -> Vec<u8> {
-    filter_key(DISPATCHER, "")
 }

@@ -1,7 +1,5 @@
 //! A queue that a device sends again counts once, and slow records do not pay for that.
 
-use fogfun_core::support::{DataFeature, DataFeatures};
-
 use super::*;
 use crate::tests::linked::Linked;
 
@@ -163,21 +161,4 @@ fn the_ids_of_a_burst_expire_only_with_their_scope() {
     assert_eq!(after_days(&mut till, 20), 3);
     assert_eq!(send(&mut till, 0..101), 0);
     assert_eq!(after_days(&mut till, 31), 0);
-}
-
-#[test]
-fn beside_an_older_board_the_list_has_only_whole_hashes_of_ids() {
-    let mut till = Till::new();
-    till.bench.tell_features(0, DataFeatures::before(DataFeature::MessageIdFingerprints));
-    assert_eq!(till.sell(0..100, 0), 100);
-    assert_eq!(till.sell_for(500, 68..100, 0), 0);
-
-    assert_eq!(till.stored_sizes(), [DEFAULT_LIST_BYTES]);
-    let hash = xxhash_rust::xxh3::xxh3_64(b"99").to_be_bytes();
-    assert!(till.bench.base.values().values().any(|value| value.ends_with(&hash)));
-
-    till.bench.tell_features(0, DataFeatures::ALL);
-    assert_eq!(till.sell(100..200, 0), 100);
-    assert_eq!(till.sell_for(500, 76..100, 0), 0);
-    assert!(till.bench.status(0).dead_letter_piles.is_empty());
 }
