@@ -75,6 +75,8 @@ pub struct Member {
     fitness: FitnessTracker,
     repair: RepairPolicy,
     leaving: StopDelay,
+    /// The last [`MemberOutput::BoardStops`] since this board took the lead; `None` until it leads.
+    reported_stop: Option<bool>,
     lag: LaggingVoters,
     takeovers: TakeoverStreak,
     /// When to forget the messages that are suspected of crashing boards, because the leader has survived
@@ -107,6 +109,7 @@ impl Member {
             fitness: FitnessTracker::new(now, failure),
             repair: RepairPolicy::new(repairs),
             leaving: StopDelay::default(),
+            reported_stop: None,
             lag: LaggingVoters::default(),
             takeovers: TakeoverStreak::new(now, takeovers),
             clear_suspects_at: None,
@@ -369,7 +372,7 @@ impl Member {
                 // `Membership` must see the new link first: it sends the member list, which must be the
                 // link's first frame.
                 self.pass(now, input);
-                self.leaving.forget(board);
+                self.leaving.handle_opened(board);
                 if self.leaving.is_requested() {
                     self.emit(MemberOutput::Send { to: board, frame: Frame::Leave });
                 }
@@ -378,7 +381,7 @@ impl Member {
             }
             ReplicatedInput::Raft(RaftInput::Closed { board }) => {
                 self.pass(now, input);
-                self.leaving.forget(board);
+                self.leaving.handle_closed(board);
                 self.note_fitter(now);
             }
             ReplicatedInput::Built => {
@@ -553,6 +556,12 @@ impl Member {
         if self.follows() {
             self.followed_at = Some(now);
         }
+
+        let is_any_stopping = self.leaving.is_any_requested();
+        if self.reported_stop == Some(!is_any_stopping) {
+            self.reported_stop = Some(is_any_stopping);
+            self.emit(MemberOutput::BoardStops(is_any_stopping));
+        }
         if let Some(output) = self.leaving.poll_output(now, self.own, &self.membership) {
             self.emit(output);
         }
@@ -597,6 +606,7 @@ impl Member {
             }
             ReplicatedOutput::Leads { up_to, leader_context } => {
                 self.clear_suspects_soon(now);
+                self.reported_stop = Some(false);
                 let is_takeover = self.followed_at.is_some_and(|at| now < at + TAKEOVER_TIME_MAX);
                 MemberOutput::Leads { up_to, leader_context, died_on: self.died_on(), is_takeover }
             }

@@ -101,6 +101,8 @@ pub struct EpochCoordinator {
     /// Whether to write an epoch to the log even without changes, in order to store the clock reading in
     /// `proven`. After a power cut, the next start needs that reading to compute the downtime.
     is_stamp_wanted: bool,
+    /// The last [`CoordinatorInput::BoardStops`].
+    is_board_stopping: bool,
     /// After [`CoordinatorInput::Stop`]: which workers have finished.
     stopped: Option<Vec<bool>>,
     status: NodeStatus,
@@ -171,6 +173,7 @@ impl EpochCoordinator {
             fold_retry: None,
             proven: None,
             is_stamp_wanted: false,
+            is_board_stopping: false,
             stopped: None,
             status: NodeStatus::default(),
             config,
@@ -199,6 +202,7 @@ impl EpochCoordinator {
             CoordinatorInput::Store(event) => self.handle_store(now, event),
             CoordinatorInput::ClockProven { wall_ms } => self.prove_clock(now, wall_ms),
             CoordinatorInput::FoldWanted { .. } => self.is_fold_wanted = true,
+            CoordinatorInput::BoardStops(is_stopping) => self.is_board_stopping = is_stopping,
             CoordinatorInput::Stopped { worker } => self.set_stopped(worker, true),
             CoordinatorInput::Stop { deadline } => {
                 self.stopped.get_or_insert_with(|| vec![false; self.config.workers]);
@@ -301,7 +305,7 @@ impl EpochCoordinator {
         let rested = self.last_cut.map_or(first_effect, |last_cut| self.pace.next_cut(last_cut));
         let due = match self.first_awaited_effect() {
             Some(first_awaited) => self.ripe_at(first_awaited),
-            None if self.is_stamp_wanted => self.ripe_at(first_effect),
+            None if self.is_stamp_wanted || self.is_board_stopping => self.ripe_at(first_effect),
             None => later(self.ripe_at(first_effect), (self.late_cuts.next_token(), CutWait::Deferred)),
         };
         Some(later(due, (rested, CutWait::Pause)))

@@ -86,6 +86,9 @@ pub enum MemberOutput {
     },
     /// The process may stop now, as requested by [`MemberInput::Leave`].
     MayStop,
+    /// Whether any board is about to stop. Only a leader reports this. It may soon lack a majority, so it
+    /// must delay no commit meanwhile.
+    BoardStops(bool),
     /// Probe the module's brokers, and answer with [`MemberInput::Probed`].
     ProbeBrokers {
         asked_ms: u64,

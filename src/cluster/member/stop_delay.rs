@@ -9,6 +9,8 @@
 //!
 //! A board that is asked to stop sends `Leave`, and relies only on boards that answer with `Stay`. So two
 //! boards that are stopped in the same instant cannot rely on each other, and none relies on one that hangs.
+//! A board that stops while this one waits is part of the same stop, so this one does not wait for its
+//! return.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +27,7 @@ pub(super) struct StopDelay {
     until: Option<Instant>,
     /// When to tell the operator about the wait, if it still lasts.
     notice_at: Option<Instant>,
-    /// The connected boards that were asked to stop.
+    /// The connected boards that were asked to stop, and those that have stopped while this one waits.
     others: BTreeSet<BoardId>,
     /// The connected boards that have answered this board's `Leave` with `Stay`.
     answered: BTreeSet<BoardId>,
@@ -46,10 +48,17 @@ impl StopDelay {
         self.others.contains(&board)
     }
 
+    /// Whether this board or another one was asked to stop.
+    pub(super) fn is_any_requested(&self) -> bool {
+        self.is_requested || !self.others.is_empty()
+    }
+
     /// Whether a connected voter other than `own` keeps running, and so could take over.
     pub(super) fn has_successor(&self, own: BoardId, membership: &Membership) -> bool {
+        let may_hang = |board| self.is_requested && !self.answered.contains(&board);
+        let stays = |board| membership.is_here(board) && !self.includes(board) && !may_hang(board);
         let voters = membership.member().into_iter().flat_map(|member| &member.members().voters);
-        voters.copied().any(|board| board != own && membership.is_here(board) && !self.includes(board))
+        voters.copied().any(|board| board != own && stays(board))
     }
 
     pub(super) fn handle_leave(&mut self, board: BoardId) {
@@ -60,10 +69,17 @@ impl StopDelay {
         self.answered.insert(board);
     }
 
-    /// Forgets what a board has said, because its link has closed or was replaced.
-    pub(super) fn forget(&mut self, board: BoardId) {
+    /// Forgets what a board has said, because the new link may lead to another process.
+    pub(super) fn handle_opened(&mut self, board: BoardId) {
         self.others.remove(&board);
         self.answered.remove(&board);
+    }
+
+    pub(super) fn handle_closed(&mut self, board: BoardId) {
+        self.answered.remove(&board);
+        if !self.is_requested {
+            self.others.remove(&board);
+        }
     }
 
     /// Handles the request to stop.

@@ -5,6 +5,8 @@ use fogfun_store::{LogFill, TermAndVote};
 use super::*;
 use crate::founding::MemberList;
 use crate::message::{RaftMessage, Rpc};
+use crate::replicated::NewLeaderContext;
+use crate::runtime::RuntimeClock;
 use crate::{EntryPosition, FoldedPrefix, RaftStart};
 
 /// Board 1, and the time.
@@ -241,6 +243,49 @@ fn a_standby_stays_for_the_last_commit_of_the_leader_whichever_is_stopped_first(
         rig.close(2);
         assert!(rig.may_stop());
     }
+}
+
+#[test]
+fn a_standby_does_not_wait_for_boards_that_were_stopped_with_it_although_another_one_hangs() {
+    let mut rig = Rig::new(5, &[2, 3, 4, 5]);
+    rig.heartbeat(1, 9);
+    rig.input(MemberInput::Leave);
+    for board in [2, 3, 4] {
+        rig.receive(board, Frame::Leave);
+    }
+    rig.close(3);
+    assert!(!rig.may_stop());
+
+    rig.close(2);
+    assert!(rig.may_stop());
+}
+
+#[test]
+fn a_leader_reports_whether_any_board_is_about_to_stop() {
+    let mut rig = Rig::new(3, &[2, 3]);
+    let reports = |rig: &mut Rig| {
+        let outputs = std::iter::from_fn(|| rig.member.poll_output());
+        let report = |output| if let MemberOutput::BoardStops(it) = output { Some(it) } else { None };
+        outputs.filter_map(report).collect::<Vec<_>>()
+    };
+    rig.receive(3, Frame::Leave);
+    assert!(reports(&mut rig).is_empty());
+
+    let leader_context = NewLeaderContext {
+        term: 1,
+        members: Members::default(),
+        runtime: RuntimeClock::unknown(rig.now),
+        is_degraded: false,
+        is_recovered: false,
+    };
+    rig.member.translate(rig.now, ReplicatedOutput::Leads { up_to: 1, leader_context });
+    rig.receive(2, Frame::Join);
+    assert_eq!(reports(&mut rig), [true]);
+
+    rig.close(3);
+    assert_eq!(reports(&mut rig), [false]);
+    rig.input(MemberInput::Leave);
+    assert_eq!(reports(&mut rig), [true]);
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub enum CoordinatorInput {
     /// A worker is short of memory and asks for a compaction of the log into the database, after which it can
     /// evict that data.
     FoldWanted { worker: WorkerIndex },
+    /// Whether a board of the cluster is about to stop. No commit is deferred meanwhile.
+    BoardStops(bool),
     /// A worker has finished its shutdown. A new message wakes it again.
     Stopped { worker: WorkerIndex },
     /// Begins shutdown: the coordinator commits each epoch without delay until

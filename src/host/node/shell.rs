@@ -769,6 +769,9 @@ impl Shell {
                     self.drain(now);
                 }
             }
+            MemberOutput::BoardStops(is_stopping) => {
+                self.deliver(now, RoutedInput::Coordinator(CoordinatorInput::BoardStops(is_stopping)))
+            }
             MemberOutput::Restart(_) => self.is_deposed = true,
             MemberOutput::Failed { text } => self.failure = Some(RunError::Part(text)),
             _ => unreachable!("the active board never gets the output {output:?}"),

@@ -295,6 +295,14 @@ impl Simulation {
             MemberOutput::Restart(RestartReason::Recheck) => self.recheck(board),
             MemberOutput::Failed { .. } => self.replace(board, "has not written the first entry"),
             MemberOutput::MayStop => self.stop_node(board),
+            MemberOutput::BoardStops(is_stopping) => {
+                let at = self.arrival(PipeId::FromMember(board));
+                self.schedule_for(
+                    board,
+                    at,
+                    BoardEvent::Coordinator(CoordinatorInput::BoardStops(is_stopping)),
+                );
+            }
             MemberOutput::ProbeBrokers { asked_ms } => self.probe(board, BoardEvent::Tried { asked_ms }),
             MemberOutput::Probe { with_brokers } => self.probe(board, BoardEvent::Probed { with_brokers }),
             MemberOutput::Notice(notice @ OperatorNotice::Malformed { .. }) => {

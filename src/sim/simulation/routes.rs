@@ -92,6 +92,7 @@ impl Simulation {
             CoordinatorInput::FoldWanted { worker } | CoordinatorInput::Stopped { worker } => (worker, input),
             CoordinatorInput::Store(_)
             | CoordinatorInput::ClockProven { .. }
+            | CoordinatorInput::BoardStops(_)
             | CoordinatorInput::Stop { .. } => {
                 unreachable!("no machine of the board says that")
             }

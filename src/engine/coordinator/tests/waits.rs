@@ -140,3 +140,15 @@ fn the_timeline_names_what_the_cut_has_waited_for() {
     bench.commit_deferrable(40);
     assert_eq!(bench.coordinator.last_timeline().unwrap().cut_wait, CutWait::Deferred);
 }
+
+#[test]
+fn no_epoch_is_deferred_while_a_board_is_about_to_stop() {
+    let mut bench = Bench::new(2);
+    bench.commit_deferrable(40);
+
+    bench.tell(CoordinatorInput::BoardStops(true));
+    assert_eq!(bench.commit_deferrable(5), [PAUSE.as_millis(); 5]);
+
+    bench.tell(CoordinatorInput::BoardStops(false));
+    assert!(bench.commit_deferrable(1)[0] >= 2_000);
+}
