@@ -35,7 +35,7 @@ use fogfun_core::watch::RecentOutcomes;
 use smol_str::SmolStr;
 
 use super::CONNECTOR_TYPE;
-use super::io::ConnectorIndex;
+use super::io::{ConnectorIndex, WorkerIndex};
 
 mod awake;
 mod backlog;
@@ -219,6 +219,11 @@ impl Connectors {
 
     pub(super) fn bytes(&self) -> MemoryUse {
         self.bytes
+    }
+
+    /// Takes note that the intake of this worker or another one has closed or opened.
+    pub(super) fn on_intake(&mut self, now: Instant, worker: WorkerIndex, is_closed: bool) {
+        self.outages.on_intake(now, worker, is_closed);
     }
 
     /// Whether an outage keeps the records of this function from the node.

@@ -65,6 +65,8 @@ pub enum Broadcast {
     Folded(Epoch),
     /// Whether the log is full. While it is, workers accept and invoke nothing.
     LogFull(bool),
+    /// This worker has stopped or resumed accepting records. The timers of windows wait for those records.
+    Intake { worker: WorkerIndex, is_closed: bool },
     /// Another client keeps taking over this connector's session, so the node yields. All sessions
     /// [at its peer](fogfun_core::wiring::Wiring::connectors_beside) that are as new as this one stay
     /// disconnected until the given time.

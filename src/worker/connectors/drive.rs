@@ -51,7 +51,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<(), BaseError> {
         self.connectors.check_phase(&self.config)?;
         let module = &AllConfigs::from(self.config.application.connectors());
-        self.connectors.outages = SourceOutages::new(now, module);
+        self.connectors.outages = SourceOutages::new(now, module, self.config.placement);
         self.connectors.find_readings(node.late, module);
 
         // The stored entries, by the name under which connectors store their data. Each connector removes its

@@ -4,11 +4,16 @@
 //! has a source, and all its sources are away. If no source names the function, other functions or routers
 //! may pass it readings, so it has all sources of the module.
 //!
-//! A source is away until it first reaches its peer, and whenever it has lost it. The peer then needs time to
-//! deliver what it has queued. So the source stays away for as long as the outage lasted, up to a limit. The
-//! listener is never away, because the node cannot tell a device's outage from a dead device.
+//! A source is away until it first reaches its peer, and whenever it has lost it. The listener is never away,
+//! because the node cannot tell a device's outage from a dead device.
 //!
-//! Each worker has its own copy, which a source's worker updates by a broadcast. Nothing here is stored.
+//! A function is also cut off while a closed intake holds up any of its sources. The listener stops all its
+//! clients if one worker is closed. A function that no source names may get its readings from any worker.
+//!
+//! After either kind of outage, the peers need time to deliver what they have queued. So an outage counts for
+//! as long again as it has lasted, up to a limit.
+//!
+//! Each worker has its own copy, which the others update by broadcasts. Nothing here is stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,37 +21,48 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::value::TypeName;
+use fogfun_core::value::key_group::Placement;
 
-use crate::io::ConnectorIndex;
+use crate::io::{ConnectorIndex, WorkerIndex};
 
-/// How long a source stays away after an outage, at most. A window waits as long after a downtime.
+/// How long an outage still counts after its end, at most. A window waits as long after a downtime.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// The sources of a module, and their outages. The default has no source, so it cuts no function off.
 #[derive(Default)]
 pub(super) struct SourceOutages {
-    sources: BTreeMap<ConnectorIndex, SourceLink>,
+    sources: BTreeMap<ConnectorIndex, Source>,
     /// The sources of each function that one of them names.
     by_function: BTreeMap<TypeName, Vec<ConnectorIndex>>,
+    closed_intakes: BTreeMap<WorkerIndex, Outage>,
 }
 
-struct SourceLink {
-    unreachable_since: Option<Instant>,
-    /// Until when the peer may be delivering the records of earlier outages.
+struct Source {
+    /// The worker whose intake takes its records; `None` at the listener, which depends on all workers.
+    worker: Option<WorkerIndex>,
+    unreachable: Outage,
+}
+
+struct Outage {
+    since: Option<Instant>,
+    /// Until when the peers may be delivering the records of earlier outages.
     delivers_until: Instant,
 }
 
 impl SourceOutages {
-    pub(super) fn new(now: Instant, module: &[Arc<dyn ConnectorConfig>]) -> Self {
+    pub(super) fn new(now: Instant, module: &[Arc<dyn ConnectorConfig>], placement: Placement) -> Self {
         let mut outages = Self::default();
         for (index, config) in module.iter().enumerate() {
             let Some(targets) = config.subscribers() else { continue };
-            let source = ConnectorIndex(index);
-            let has_peer = !config.brokers().is_empty();
-            let link = SourceLink { unreachable_since: has_peer.then_some(now), delivers_until: now };
-            outages.sources.insert(source, link);
+            let mut source = Source { worker: None, unreachable: Outage::NONE };
+            if !config.brokers().is_empty() {
+                source.worker = Some(placement.owner_of(config.home_id()));
+                source.unreachable.begin(now);
+            }
+
+            outages.sources.insert(ConnectorIndex(index), source);
             for target in targets {
-                outages.by_function.entry(target).or_default().push(source);
+                outages.by_function.entry(target).or_default().push(ConnectorIndex(index));
             }
         }
         outages
@@ -57,31 +73,58 @@ impl SourceOutages {
     }
 
     pub(super) fn on_lost(&mut self, now: Instant, source: ConnectorIndex) {
-        if let Some(link) = self.sources.get_mut(&source) {
-            link.unreachable_since.get_or_insert(now);
+        if let Some(source) = self.sources.get_mut(&source) {
+            source.unreachable.begin(now);
         }
     }
 
     pub(super) fn on_reached(&mut self, now: Instant, source: ConnectorIndex) {
-        if let Some(link) = self.sources.get_mut(&source)
-            && let Some(since) = link.unreachable_since.take()
-        {
-            let delivery_time = now.saturating_duration_since(since).min(DELIVERY_TIME_MAX);
-            link.delivers_until = link.delivers_until.max(now + delivery_time);
+        if let Some(source) = self.sources.get_mut(&source) {
+            source.unreachable.end(now);
         }
     }
 
+    pub(super) fn on_intake(&mut self, now: Instant, worker: WorkerIndex, is_closed: bool) {
+        let closure = self.closed_intakes.entry(worker).or_insert(Outage::NONE);
+        if is_closed { closure.begin(now) } else { closure.end(now) }
+    }
+
     pub(super) fn is_cut_off(&self, now: Instant, function_type: &TypeName) -> bool {
-        match self.by_function.get(function_type) {
-            Some(own) => own.iter().all(|source| self.sources[source].is_away(now)),
-            None => !self.sources.is_empty() && self.sources.values().all(|link| link.is_away(now)),
+        let is_away = |source: &Source| source.unreachable.counts_at(now);
+        let Some(own) = self.by_function.get(function_type) else {
+            let are_all_away = !self.sources.is_empty() && self.sources.values().all(is_away);
+            return are_all_away || self.is_intake_closed(now, None);
+        };
+
+        let mut own = own.iter().map(|source| &self.sources[source]);
+        own.clone().all(is_away) || own.any(|source| self.is_intake_closed(now, source.worker))
+    }
+
+    /// Whether a closure counts for the intake of this worker, or without one for that of any worker.
+    fn is_intake_closed(&self, now: Instant, worker: Option<WorkerIndex>) -> bool {
+        match worker {
+            Some(worker) => self.closed_intakes.get(&worker).is_some_and(|closure| closure.counts_at(now)),
+            None => self.closed_intakes.values().any(|closure| closure.counts_at(now)),
         }
     }
 }
 
-impl SourceLink {
-    fn is_away(&self, now: Instant) -> bool {
-        self.unreachable_since.is_some() || now < self.delivers_until
+impl Outage {
+    const NONE: Self = Self { since: None, delivers_until: Instant::MIN };
+
+    fn begin(&mut self, now: Instant) {
+        self.since.get_or_insert(now);
+    }
+
+    fn end(&mut self, now: Instant) {
+        if let Some(since) = self.since.take() {
+            let delivery_time = now.saturating_duration_since(since).min(DELIVERY_TIME_MAX);
+            self.delivers_until = self.delivers_until.max(now + delivery_time);
+        }
+    }
+
+    fn counts_at(&self, now: Instant) -> bool {
+        self.since.is_some() || now < self.delivers_until
     }
 }
 
@@ -121,7 +164,7 @@ mod tests {
 
         let index_of = |number| module.iter().position(|it| it.name().as_str() == format!("test/in{number}"));
         let indices = (0..ingresses.len()).map(|number| ConnectorIndex(index_of(number).unwrap())).collect();
-        (SourceOutages::new(at(0), &module), indices)
+        (SourceOutages::new(at(0), &module, Placement::new(2)), indices)
     }
 
     #[test]
@@ -145,6 +188,26 @@ mod tests {
             outages_of(&[("address: 'mqtt://north',", "meter"), ("address: listener,", "meter")]);
         assert!(!outages.is_cut_off(at(0), &METER));
         assert!(!outages_of(&[]).0.is_cut_off(at(0), &METER));
+    }
+
+    #[test]
+    fn a_closed_intake_cuts_off_the_functions_whose_sources_it_holds_up() {
+        let (mut outages, sources) =
+            outages_of(&[("address: 'mqtt://north',", "meter"), ("address: listener,", "door")]);
+        outages.on_reached(at(0), sources[0]);
+        let cut_off =
+            |outages: &SourceOutages, now| [METER, DOOR, TOTAL].map(|it| outages.is_cut_off(now, &it));
+        let of_meter = outages.sources[&sources[0]].worker.unwrap();
+        let other = WorkerIndex(1 - of_meter.0);
+
+        outages.on_intake(at(10), other, true);
+        assert_eq!(cut_off(&outages, at(10)), [false, true, true]);
+        outages.on_intake(at(10), other, false);
+
+        outages.on_intake(at(20), of_meter, true);
+        outages.on_intake(at(30), of_meter, false);
+        assert_eq!(cut_off(&outages, at(39)), [true; 3]);
+        assert_eq!(cut_off(&outages, at(40)), [false; 3]);
     }
 
     #[test]

@@ -605,9 +605,11 @@ impl Bench {
         panic!("it lives for ever: {:?}", self.statuses());
     }
 
-    /// Tells all workers which ingresses have reached or lost their peers.
+    /// Tells all workers which ingresses have reached or lost their peers, and which intakes are closed.
     fn spread_source_notices(&mut self) {
-        let is_it = |it: &mut Broadcast| matches!(it, Broadcast::Notice(ConnectorNotice::Source { .. }));
+        let is_it = |it: &mut Broadcast| {
+            matches!(it, Broadcast::Notice(ConnectorNotice::Source { .. }) | Broadcast::Intake { .. })
+        };
         for broadcast in self.broadcasts.extract_if(.., is_it).collect::<Vec<_>>() {
             for worker in 0..self.workers.len() {
                 self.tell(worker, WorkerInput::Broadcast(broadcast));

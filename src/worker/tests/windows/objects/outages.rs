@@ -30,6 +30,20 @@ fn the_windows_of_all_workers_wait() {
 }
 
 #[test]
+fn a_window_waits_while_the_node_refuses_records() {
+    let mut node = ChargerNode::new();
+    node.handle(&["hours 0"]);
+
+    node.0.bench.workers[0].config.limits.messages_max = 0;
+    node.pass_minutes(1);
+    node.0.publish("in/x", "hours 7".to_owned());
+    assert!(node.wait(70).is_empty());
+
+    node.0.bench.workers[0].config.limits.messages_max = node.0.bench.limits.messages_max;
+    assert_eq!(node.wait(60), ["hour 2"]);
+}
+
+#[test]
 fn a_replay_waits_where_the_recorded_windows_have_waited() {
     let mut node = ChargerNode::new();
     node.handle(&["hours 0"]);
