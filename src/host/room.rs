@@ -1,11 +1,16 @@
-//! Watches whether this board is short of room, in which case its dead letters must not grow.
+//! Watches the room on this board's disk, which bounds its waiting results and its dead letters.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_disk::base::LmdbReader;
+use fogfun_engine::RoutedInput;
+use fogfun_process::inbox::Inbox;
+use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
+use crate::event::ShellEvent;
 use crate::sensors;
 
 #[derive(Clone)]
@@ -14,24 +19,32 @@ pub struct RoomWatch {
     pub base: LmdbReader,
     /// The size to which the base may grow.
     pub base_bytes: u64,
+    pub main: Arc<Inbox<ShellEvent>>,
 }
 
 impl RoomWatch {
-    /// Calls `report` with whether the board is short of room: at once if it is, and then at each change.
+    /// Tells the workers each measurement of the free space. Calls `report` with whether the board is short
+    /// of room: at once if it is, and then at each change.
     pub fn start(self, executor: &LocalExecutor<'_>, report: impl Fn(bool) + 'static) {
         let task = async move {
             let mut was_short = false;
             loop {
                 // The disk may hang, so another thread asks it.
                 let data = self.data.clone();
-                let free_bytes =
-                    smol::unblock(move || sensors::storage_bytes(&data).map(|[_, free]| free)).await;
+                let storage_bytes = smol::unblock(move || sensors::storage_bytes(&data)).await;
+                // A file system without a fixed size, such as ramfs, reports no size and no free space.
+                let free_bytes = storage_bytes.filter(|[size, _]| *size > 0).map(|[_, free]| free);
+                if let Some(bytes) = free_bytes {
+                    self.main
+                        .push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::DiskFree { bytes })));
+                }
+
                 let is_short = is_short_of_room(free_bytes, self.base.used_bytes().ok(), self.base_bytes);
                 if is_short != was_short {
                     report(is_short);
                 }
                 was_short = is_short;
-                Timer::after(INTERVAL).await;
+                Timer::after(free_bytes.map_or(INTERVAL_MAX, interval)).await;
             }
         };
         executor.spawn(task).detach();
@@ -44,10 +57,20 @@ fn is_short_of_room(free_bytes: Option<u64>, used_bytes: Option<u64>, base_bytes
         || used_bytes.is_some_and(|used| used > base_bytes / 2)
 }
 
+/// The pause before the next measurement. Results can take twice their size in the base, so they must not use
+/// up more than a part of the free space meanwhile.
+fn interval(free_bytes: u64) -> Duration {
+    Duration::from_millis(free_bytes / 4 / WRITTEN_BYTES_PER_MS).clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
+
 /// The free space that dead letters leave to the log, the states and the operating system.
 const FREE_BYTES_MIN: u64 = 512 * 1024 * 1024;
+/// A card writes less than these 50 MB a second.
+const WRITTEN_BYTES_PER_MS: u64 = 50_000;
+/// Even a board with a full disk wakes no more often than this for a measurement.
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// A card cannot write [`FREE_BYTES_MIN`] in this time.
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

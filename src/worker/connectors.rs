@@ -105,6 +105,8 @@ pub(super) struct Connectors {
     /// False only if all backlogs were empty at the end of a turn, and still are.
     may_have_backlog: bool,
     growth: BacklogGrowth,
+    /// How large the backlogs may grow on this disk, by the last measurement of its free space.
+    disk_bytes_max: u64,
     outrun: OutrunEgresses,
     outages: SourceOutages,
     /// The slots whose connector has received a value since its last flush.
@@ -201,6 +203,7 @@ impl Connectors {
             load_reports: Vec::new(),
             may_have_backlog: true,
             growth: BacklogGrowth::default(),
+            disk_bytes_max: u64::MAX,
             outrun: OutrunEgresses::default(),
             outages: SourceOutages::default(),
             unflushed: Vec::new(),
@@ -361,6 +364,7 @@ impl Connectors {
             if largest.is_some_and(|largest| largest.config.name() == slot.config.name()) {
                 connector.backlog_percent = self.growth.percent();
                 connector.backlog_full_in_ms = self.growth.full_in_ms();
+                connector.is_backlog_bound_by_disk = self.growth.bytes_max() == self.disk_bytes_max;
             } else if slot.is_held_up(now) {
                 connector.backlog_percent = self.growth.percent_of(slot.backlog.bytes());
             }
@@ -559,8 +563,8 @@ impl Connectors {
         of_all / self.outboxes.max(1)
     }
 
-    /// This worker's part of the node's storage for backlogs. It follows the number of its egresses.
-    fn backlog_bytes_max(&self, of_node: u64) -> u64 {
+    /// This worker's part of a storage that all backlogs share. It follows the number of its egresses.
+    fn share_of(&self, of_node: u64) -> u64 {
         of_node / self.all_egresses.max(1) as u64 * self.own_egresses.max(1) as u64
     }
 }

@@ -65,6 +65,8 @@ pub enum Broadcast {
     Folded(Epoch),
     /// Whether the log is full. While it is, workers accept and invoke nothing.
     LogFull(bool),
+    /// A new measurement of the free space on this board's disk.
+    DiskFree { bytes: u64 },
     /// This worker has stopped or resumed accepting records. The timers of windows wait for those records.
     Intake { worker: WorkerIndex, is_closed: bool },
     /// Another client keeps taking over this connector's session, so the node yields. All sessions

@@ -45,6 +45,9 @@ pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
     } else if is_slow {
         "Their receiver is too slow. Send less, or make it faster. For an HTTP server, also raise \
          `requestsMax` (`requests_max` in Python and Rust). You lose the results if you drop them."
+    } else if egress.is_backlog_bound_by_disk {
+        "To keep the results, bring their receiver back, or make room on the disk. You lose them if you drop \
+         them."
     } else if egress.has_expiry {
         "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
          results if you drop them, or lower the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."

@@ -32,7 +32,7 @@ pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
             "The node is not accepting messages, because too many stored results are waiting for a broker or \
              a server",
             "Check that the broker or server is connected and keeps up, and repair any damaged storage. For \
-             longer outages, raise `base_bytes` in the board file.",
+             longer outages, make room on the disk, and raise `base_bytes` in the board file.",
         ),
         IntakeLimit::Timers => (
             "The node is not accepting messages, because its memory is full of timers",

@@ -366,6 +366,9 @@ pub struct ConnectorStatus {
     /// The time until the backlog's storage is full, if it keeps filling at the same rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_full_in_ms: Option<u64>,
+    /// Whether the backlog's storage is bounded by the disk's free space, rather than by `base_bytes`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_backlog_bound_by_disk: bool,
     pub received: u64,
     pub published: u64,
     /// Records received with QoS 0, 1, 2.

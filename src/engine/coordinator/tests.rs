@@ -140,6 +140,7 @@ fn name(output: &CoordinatorOutput) -> String {
         CoordinatorOutput::Broadcast(Broadcast::Stop(_)) => "stop".to_owned(),
         CoordinatorOutput::Broadcast(
             Broadcast::GiveWay(..)
+            | Broadcast::DiskFree { .. }
             | Broadcast::Intake { .. }
             | Broadcast::Notice(_)
             | Broadcast::Serving(..)

@@ -185,7 +185,12 @@ impl BoardContext {
         let programs = ProgramRunner::start_for_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
-        let room = RoomWatch { data: data.clone(), base: reader.clone(), base_bytes: map_bytes as u64 };
+        let room = RoomWatch {
+            data: data.clone(),
+            base: reader.clone(),
+            base_bytes: map_bytes as u64,
+            main: Arc::clone(main),
+        };
         let member = Arc::clone(&commands);
         room.start(&executor, move |is_short| member.input(MemberInput::ShortOfRoom(is_short)));
         let relay = RelayState::new(Arc::clone(main));

@@ -29,6 +29,10 @@ impl BacklogGrowth {
         self.bytes_max = bytes_max;
     }
 
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
     pub(super) fn percent(&self) -> Option<u64> {
         self.percent_of(self.bytes)
     }

@@ -1,6 +1,9 @@
 //! Moves records from the backlogs to their outboxes, and pauses the worker while the backlogs are full.
 //!
 //! The backlogs of a worker share their storage, so an egress may use the room that the others do not need.
+//! That storage is a part of the base, and at most half of what the disk would have free without them. The
+//! other half is for the log, the folds, and the writes that record their delivery.
+//!
 //! A backlog below that bound pauses nothing. [`outrun`](super::outrun) holds back the work that can wait.
 
 use embassy_time::Instant;
@@ -33,7 +36,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         self.connectors.observe_outflows(now);
         let bytes = self.connectors.backlog_bytes();
-        let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
+        let in_base = self.connectors.share_of(self.config.limits.backlog_bytes_max);
+        let bytes_max = in_base.min(self.connectors.disk_bytes_max);
         self.connectors.growth.observe(now, bytes, bytes_max);
         self.account.set_backlog_full(bytes > bytes_max);
         if !self.connectors.has_backlog() {
@@ -193,6 +197,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 }
 
 impl Connectors {
+    pub(crate) fn on_disk_free(&mut self, free_bytes: u64) {
+        self.disk_bytes_max = self.backlog_bytes().midpoint(self.share_of(free_bytes));
+    }
+
     fn observe_outflows(&mut self, now: Instant) {
         for &index in self.awake.slots() {
             self.slots[index].observe_outflow(now);

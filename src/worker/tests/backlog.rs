@@ -109,6 +109,30 @@ fn a_full_backlog_pauses_the_worker_and_says_why() {
 }
 
 #[test]
+fn backlogs_leave_as_much_of_the_disk_free_as_they_take() {
+    let mut bench = bench(1, u64::MAX);
+    let tell_free = |bench: &mut Bench, bytes| {
+        bench.tell(0, WorkerInput::Broadcast(Broadcast::DiskFree { bytes }));
+        bench.live();
+    };
+    tell_free(&mut bench, 200_000);
+    publish(&mut bench, 150, "");
+    let stored = waiting(&mut bench);
+    assert!((90..110).contains(&stored), "{stored}");
+    assert_eq!(bench.status(0).messages_waiting, 150 - stored);
+
+    bench.pass_time(Duration::from_secs(60));
+    let status = bench.status(0);
+    let egress = status.connectors.iter().find(|connector| connector.backlog_percent.is_some()).unwrap();
+    assert!(egress.backlog_percent >= Some(100) && egress.is_backlog_bound_by_disk, "{egress:?}");
+
+    tell_free(&mut bench, 0);
+    assert_eq!((waiting(&mut bench), bench.status(0).dead_letters), (stored, 0));
+    tell_free(&mut bench, 300_000);
+    assert_eq!((waiting(&mut bench), bench.status(0).intake_closed), (150, None));
+}
+
+#[test]
 fn the_backlog_of_a_connected_broker_may_grow_beyond_the_memory() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 100, "");
