@@ -153,7 +153,6 @@ impl Mosquitto {
         }
         if tuning == Tuning::Tuned {
             text.push_str("max_inflight_messages 1000\nmax_queued_messages 100000\nset_tcp_nodelay true\n");
-            text.push_str("queue_qos0_messages true\n");
         }
         writeln!(
             text,

@@ -196,6 +196,7 @@ catalogue! {
         SpareBoard = "spare-board",
         SessionRenewed = "session-renewed",
         CleanStart = "clean-start",
+        BacklogReconnect = "backlog-reconnect",
         GuardHit = "guard-hit",
         GivenAgain = "given-again",
         RetainedAgain = "retained-again",

@@ -61,10 +61,11 @@ mod overdue;
 mod overflow;
 mod reader;
 mod renewal;
+mod resumed_backlog;
 mod stale_ids;
 mod unconfirmed;
 
-use catch_up::BacklogEndDetector;
+use catch_up::{BacklogEndDetector, ProbeVerdict};
 use connection::{peer_of, run_id_of};
 use held_publishes::{HeldPublishes, IncomingPublish};
 use identity::SessionIdentity;
@@ -643,13 +644,23 @@ impl Session {
         self.liveness.end_wait();
         self.unconfirmed.on_pong();
         if self.catch_up.is_probing() {
-            self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
-            return;
+            return self.on_probe_answered(now);
         }
 
         let is_quiet = self.inbound.on_pong(now, self.held.is_empty());
         if self.subscriptions.on_pong(now, is_quiet, &mut self.wire) {
             self.identity.on_changed(now);
+        }
+    }
+
+    fn on_probe_answered(&mut self, now: Instant) {
+        let verdict = self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
+        if verdict == ProbeVerdict::Reconnect {
+            let text = "reconnecting after a backlog with QoS 0 records, because a Mosquitto with \
+                        `queue_qos0_messages` would deliver no further records with QoS 1 or 2";
+            self.wire.event(AlarmKind::BacklogReconnect, text);
+            self.disconnect(0);
+            self.connect(now);
         }
     }
 

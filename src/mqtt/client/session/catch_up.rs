@@ -15,10 +15,16 @@
 //! The session looks for the end of the queue in three cases: while timers wait for that end, after it has
 //! resumed its session at the broker, and after the process was frozen. In the last two cases, it marks all
 //! incoming records as queued until it has found the end.
+//!
+//! [Some backlogs](super::resumed_backlog) need a new connection at their end. The session then accepts no
+//! further record with QoS 1 or 2, and reconnects once a probe shows that the broker has all its
+//! acknowledgements. The search for the end continues on the new connection.
 
 use embassy_time::{Duration, Instant};
 
+use super::resumed_backlog::ResumedBacklog;
 use crate::codec::ConnAck;
+use crate::config::Qos;
 
 #[derive(Debug, Default)]
 pub(super) struct BacklogEndDetector {
@@ -39,6 +45,18 @@ pub(super) struct BacklogEndDetector {
     /// How many probing PINGREQs have found the broker's in-flight window not full, since it was last full.
     probes_with_room: u32,
     next_probe: Option<Instant>,
+    /// Set from the resumption of a session until the end of its queue.
+    resumed: Option<ResumedBacklog>,
+    /// Set from the end of a backlog that needs a new connection until that connection's CONNACK.
+    is_reconnecting: bool,
+}
+
+/// What the session must do after the answer to a probe.
+#[derive(PartialEq, Eq, Debug)]
+#[must_use]
+pub(super) enum ProbeVerdict {
+    Continue,
+    Reconnect,
 }
 
 impl BacklogEndDetector {
@@ -60,6 +78,8 @@ impl BacklogEndDetector {
     pub(super) fn end(&mut self) {
         self.is_awaited = false;
         self.queued_until = None;
+        self.resumed = None;
+        self.is_reconnecting = false;
     }
 
     pub(super) fn is_awaited(&self) -> bool {
@@ -72,8 +92,12 @@ impl BacklogEndDetector {
         self.queued_until.is_some()
     }
 
-    pub(super) fn on_connack(&mut self, now: Instant, ack: &ConnAck) {
-        self.queued_until = (self.has_marks && ack.session_present).then(|| now + QUEUED_MAX);
+    /// `window` is the most records that the broker is expected to send ahead.
+    pub(super) fn on_connack(&mut self, now: Instant, ack: &ConnAck, window: u16) {
+        let is_resumed = self.has_marks && ack.session_present;
+        let is_repeat = std::mem::take(&mut self.is_reconnecting);
+        self.queued_until = is_resumed.then(|| now + QUEUED_MAX);
+        self.resumed = is_resumed.then(|| ResumedBacklog::new(now, window, is_repeat));
         self.in_flight_peak = 0;
         self.probe = None;
         self.restart(now);
@@ -94,8 +118,20 @@ impl BacklogEndDetector {
         self.in_flight_peak = self.in_flight_peak.max(in_flight);
     }
 
-    /// A PUBLISH with QoS 1 or 2 has arrived, while `in_flight` others are unacknowledged.
-    pub(super) fn on_publish(&mut self, in_flight: usize) {
+    /// Whether the session must leave a PUBLISH unanswered, so that the next connection brings it again.
+    pub(super) fn defers(&self, qos: Qos) -> bool {
+        self.is_reconnecting && qos != Qos::AtMostOnce
+    }
+
+    /// A PUBLISH has arrived, while `in_flight` others are unacknowledged.
+    pub(super) fn on_publish(&mut self, qos: Qos, in_flight: usize) {
+        if let Some(resumed) = &mut self.resumed {
+            resumed.on_publish(qos);
+        }
+        if qos == Qos::AtMostOnce {
+            return;
+        }
+
         if self.undecided.take() == Some(in_flight) {
             self.probes_with_room += 1;
         }
@@ -105,7 +141,8 @@ impl BacklogEndDetector {
     }
 
     pub(super) fn probe_at(&self) -> Option<Instant> {
-        if self.is_awaited || self.is_in_queue() { self.next_probe } else { None }
+        let may_stall = self.resumed.as_ref().is_some_and(ResumedBacklog::has_qos_0);
+        if self.is_awaited || self.is_in_queue() || may_stall { self.next_probe } else { None }
     }
 
     pub(super) fn on_probe_sent(&mut self, in_flight: usize) {
@@ -119,8 +156,18 @@ impl BacklogEndDetector {
 
     /// Handles the PINGRESP of a probe, and decides whether the broker's queue has ended. `held` is the
     /// number of received PUBLISHes that the worker has not accepted yet.
-    pub(super) fn on_probe_answered(&mut self, now: Instant, held: usize, receive_maximum: u16) {
-        let Some(records) = self.probe.take() else { return };
+    pub(super) fn on_probe_answered(
+        &mut self,
+        now: Instant,
+        held: usize,
+        receive_maximum: u16,
+    ) -> ProbeVerdict {
+        let Some(records) = self.probe.take() else { return ProbeVerdict::Continue };
+        self.next_probe = Some(now + PROBE_INTERVAL);
+        if self.is_reconnecting {
+            return if records == 0 && held == 0 { ProbeVerdict::Reconnect } else { ProbeVerdict::Continue };
+        }
+
         // Mosquitto 2.0 may exceed its window when it resumes a queue, so only half of the peak number in
         // flight is certain to fit the window.
         let window = self.in_flight_peak.min(receive_maximum.into()).max(1);
@@ -132,9 +179,24 @@ impl BacklogEndDetector {
         } else {
             self.probes_with_room = 0;
         }
-        self.next_probe = Some(now + PROBE_INTERVAL);
-        self.queued_until.take_if(|until| now >= *until);
+        if self.queued_until.take_if(|until| now >= *until).is_some() {
+            self.resumed.take_if(|resumed| !resumed.has_qos_0());
+        }
+
         if self.probes_with_room >= PROBES_WITH_ROOM {
+            self.on_end_found(now);
+        } else if self.probes_with_room <= 1
+            && let Some(resumed) = &mut self.resumed
+        {
+            resumed.note_busy(now);
+        }
+        ProbeVerdict::Continue
+    }
+
+    fn on_end_found(&mut self, now: Instant) {
+        if self.resumed.as_ref().is_some_and(|resumed| resumed.needs_reconnection(now)) {
+            self.is_reconnecting = true;
+        } else {
             self.end();
         }
     }

@@ -59,7 +59,12 @@ impl Session {
             return;
         }
 
-        self.catch_up.on_connack(now, ack);
+        // With MQTT 3.1.1 the broker chooses its window, and does not say which.
+        let window = match self.config.broker.protocol {
+            Protocol::V5 => self.config.receive_maximum,
+            Protocol::V311 => RECEIVE_MAXIMUM_V311,
+        };
+        self.catch_up.on_connack(now, ack, window);
         if self.listens_first {
             if !ack.session_present {
                 self.identity.on_created_by_listening();

@@ -19,12 +19,10 @@ impl Session {
             incoming.publish.topic = Bytes::copy_from_slice(topic.as_bytes());
         }
 
-        if self.stopping.is_some() {
+        if self.stopping.is_some() || self.catch_up.defers(incoming.publish.qos) {
             return;
         }
-        if incoming.publish.qos != Qos::AtMostOnce {
-            self.catch_up.on_publish(self.inbound.in_flight() + self.held.count());
-        }
+        self.catch_up.on_publish(incoming.publish.qos, self.inbound.in_flight() + self.held.count());
 
         // An egress never buffers a PUBLISH, since it passes none to a function. A full buffer would stop it
         // from reading the broker's acknowledgements, which the overloaded worker may be waiting for.

@@ -145,3 +145,85 @@ fn after_a_freeze_records_are_queued_until_the_end() {
     }
     assert!(!bench.session.catch_up.is_in_queue());
 }
+
+/// An ingress with a Receive Maximum of 100 that has resumed its session, while timers wait.
+fn resumed() -> Bench {
+    let config = ingress(Protocol::V5, Qos::AtLeastOnce, &["in/+"]);
+    let mut bench = Bench::new(SessionConfig { receive_maximum: 100, ..config });
+    bench.session.mark_queued_records();
+    bench.input(ConnectorInput::Notice(ConnectorNotice::Hold(TimerHold::Everything)));
+    bench.ready(true);
+    bench
+}
+
+fn receive_readings(bench: &mut Bench, count: usize) {
+    for _ in 0..count {
+        bench.publish_in(0, Qos::AtMostOnce, false, "x");
+    }
+}
+
+/// Answers probes, each after this many live readings. Returns whether the session reconnects.
+fn reconnects(bench: &mut Bench, live: usize) -> bool {
+    let connection = bench.connection;
+    while bench.connection == connection && bench.session.awaits_queue() {
+        receive_readings(bench, live);
+        answer_probe(bench, 0..0);
+    }
+    bench.connection != connection
+}
+
+#[test]
+fn a_backlog_of_half_the_window_with_a_qos_0_record_needs_a_new_connection() {
+    for (readings, sales, is_needed) in [(50, 0, true), (49, 0, false), (1, 49, true), (0, 90, false)] {
+        let mut bench = resumed();
+        receive_readings(&mut bench, readings);
+        answer_probe(&mut bench, 1..1 + sales);
+        assert_eq!(reconnects(&mut bench, 0), is_needed, "{readings} readings and {sales} sales");
+    }
+}
+
+#[test]
+fn timers_wait_for_the_last_of_several_backlogs() {
+    let mut bench = resumed();
+    for _ in 0..3 {
+        receive_readings(&mut bench, 100);
+        assert!(reconnects(&mut bench, 1));
+        assert!(bench.session.awaits_queue());
+        bench.ready(true);
+    }
+    assert!(!reconnects(&mut bench, 1));
+}
+
+#[test]
+fn steady_traffic_causes_at_most_one_new_connection() {
+    for live in [20, 100, 1_000] {
+        let mut bench = resumed();
+        assert!(reconnects(&mut bench, live));
+        bench.ready(true);
+        assert!(!reconnects(&mut bench, live), "{live} readings for each probe");
+    }
+}
+
+#[test]
+fn the_broker_has_each_acknowledgement_before_the_session_reconnects() {
+    let mut bench = resumed();
+    let connection = bench.connection;
+    receive_readings(&mut bench, 100);
+    answer_probe(&mut bench, 1..11);
+    for _ in 0..3 {
+        answer_probe(&mut bench, 0..0);
+    }
+
+    bench.publish_in(11, Qos::AtLeastOnce, false, "accepted");
+    for _ in 0..3 {
+        bench.timeout();
+        bench.receive(&Packet::PingResp);
+    }
+    bench.publish_in(12, Qos::AtLeastOnce, false, "left to the next connection");
+    assert_eq!(bench.connection, connection);
+
+    bench.said();
+    bench.commit();
+    assert_eq!(bench.said(), [Packet::PubAck { id: 11, reason: 0 }]);
+    assert!(reconnects(&mut bench, 0));
+}
