@@ -119,10 +119,11 @@ volumes:
 
 configs:
   mosquitto: { file: mosquitto/container.conf }
-  mosquitto-fogfun: { file: mosquitto/fogfun.conf }
+  # Swarm configs are immutable, so this name changes with the file.
+  mosquitto-fogfun: { name: mosquitto-fogfun-2, file: mosquitto/fogfun.conf }
   mosquitto-access: { file: mosquitto/access.conf }
   mosquitto-acl: { file: "${FOGFUN_ACL:-stack/access.acl}" }
-  # Swarm configs are immutable: increase MODULE whenever you change the file.
+  # Increase MODULE whenever you change the file.
   module: { name: "module-${MODULE:-1}", file: "${FOGFUN_MODULE:-stack/module.yaml}" }
 
 # Create these beforehand, so that no password is stored beside this file.

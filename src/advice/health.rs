@@ -50,7 +50,6 @@ use intake::check_intake;
 use programs::check_programs;
 pub use progress::results_waiting;
 use serde::Serialize;
-pub use symptoms::AMPLE_WINDOW;
 
 use crate::methods::only_skipping;
 use crate::session_problems::in_backticks;

@@ -6,7 +6,7 @@
 
 pub(super) mod copy;
 mod folder;
-mod mosquitto;
+pub(super) mod mosquitto;
 mod node_files;
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};

@@ -64,14 +64,14 @@ fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Prob
 
         let advice = if egress.shares.is_some() {
             "Raise the broker's limit of messages in flight. If the broker is Mosquitto, set \
-             `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with \
-             MQTT 5, the default. If you cannot change the broker, write `oneSession: false` in the broker's \
-             document in module.yaml, and restart the node. Each output and field then has its own \
-             connection, and keeps only its own order. That helps only if several of them are busy."
+             `max_inflight_messages 1000` in mosquitto.conf, and restart it, unless it has a bridge. That \
+             helps only with MQTT 5, the default. If you cannot change the broker, write `oneSession: false` \
+             in the broker's document in module.yaml, and restart the node. Each output and field then has \
+             its own connection, and keeps only its own order. That helps only if several of them are busy."
         } else {
             "Send less, or raise the broker's limit of messages in flight. If the broker is Mosquitto, set \
-             `max_inflight_messages 1000` in mosquitto.conf, and restart it. That helps only with MQTT 5, \
-             the default."
+             `max_inflight_messages 1000` in mosquitto.conf, and restart it, unless it has a bridge. That \
+             helps only with MQTT 5, the default."
         };
         let symptom = describe_late(queue, status).text;
         let text =
@@ -83,7 +83,7 @@ fn check_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Prob
 
 /// With this many results in flight, a session carries about 1,000 a second even on a slow card. With fewer,
 /// the disk's sync time limits its rate.
-pub const AMPLE_WINDOW: u16 = 100;
+const AMPLE_WINDOW: u16 = 100;
 
 fn describe_late(queue: &QueueStatus, status: &Status) -> Problem {
     let slow_egress = egress_that_holds(queue, status);

@@ -247,6 +247,16 @@ pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option
     of_node.is_connected().then(|| CheckResult::ok(&name, text))
 }
 
+pub(super) fn endangered_bridge() -> CheckResult {
+    CheckResult::fail(
+        "bridge",
+        "Mosquitto's bridge sends with QoS 2 beside `max_inflight_messages 1000`, so the other broker can \
+         drop most records of a burst",
+        "delete that line in /etc/mosquitto/conf.d, and restart Mosquitto. Or give the bridge's topics QoS 1 \
+         (docs/reference/mosquitto.md)",
+    )
+}
+
 /// Judges a broker's answers to the test login. Returns one result per problem, or a single OK. `roles` has
 /// the role of each ingress and egress that uses the session.
 pub(super) fn broker(
@@ -294,8 +304,8 @@ pub(super) fn broker(
         found.push(CheckResult::fail(&name, text, advice));
     }
 
-    let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
     if session.broker.protocol == Protocol::V311 {
+        let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
         let text = format!(
             "{place} cannot state its limit of messages in flight with MQTT 3.1.1, so the node assumes \
              {receive_maximum}"
@@ -303,13 +313,6 @@ pub(super) fn broker(
         let advice = remedy(
             "use MQTT 5: with a lower `max_inflight_messages`, Mosquitto silently drops results",
             "use MQTT 5 if the broker has it: with a lower limit, a broker may silently drop results",
-        );
-        found.push(CheckResult::warn(&name, text, advice));
-    } else if receive_maximum < health::AMPLE_WINDOW {
-        let text = format!("{place} allows only {receive_maximum} messages in flight");
-        let advice = remedy(
-            "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit",
-            "raise that limit at the broker: a low value limits the messages per commit",
         );
         found.push(CheckResult::warn(&name, text, advice));
     }
@@ -332,13 +335,11 @@ pub(super) fn broker(
         found.push(CheckResult::warn(&name, text, advice));
     }
 
-    if broker.keeps_qos_0 == Some(false) {
-        let text = format!("{place} drops what devices publish with QoS 0 while the node is disconnected");
-        let advice = remedy(
-            "set `queue_qos0_messages true` in mosquitto.conf: Tasmota publishes only with QoS 0 \
-             (docs/reference/mosquitto.md)",
-            "let the broker queue QoS 0 too, or the devices publish with QoS 1",
-        );
+    if is_mosquitto && broker.keeps_qos_0 == Some(true) {
+        let text =
+            format!("{place} queues records with QoS 0, so a backlog can stall and arrive out of order");
+        let advice = "delete `queue_qos0_messages` from Mosquitto's configuration, and let the devices \
+                      publish with QoS 1 (docs/reference/mosquitto.md)";
         found.push(CheckResult::warn(&name, text, advice));
     }
 
@@ -535,11 +536,11 @@ mod tests {
         };
         assert_eq!(of(good.clone()), [Good]);
         assert_eq!(of(BrokerFacts { dropped: Some(7), ..good.clone() }), [Warn]);
-        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(true), ..good.clone() }), [Good]);
-        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(false), ..good.clone() }), [Warn]);
+        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(true), ..good.clone() }), [Warn]);
+        assert_eq!(of(BrokerFacts { keeps_qos_0: Some(false), ..good.clone() }), [Good]);
         assert_eq!(of(BrokerFacts { dropped: None, version: None, ..good.clone() }), [Good]);
         assert_eq!(of(with(|ack| ack.qos_max = Qos::AtLeastOnce)), [Fail]);
-        assert_eq!(of(with(|ack| ack.receive_maximum = Some(20))), [Warn]);
+        assert_eq!(of(with(|ack| ack.receive_maximum = Some(20))), [Good]);
         assert_eq!(of(with(|ack| ack.session_expiry_seconds = Some(60))), [Fail]);
         assert_eq!(of(with(|ack| ack.reason = 0x87)), [Fail]);
         assert_eq!(of(with(|ack| ack.reason = 0x85)), [Warn], "only the client id of the check is refused");
@@ -564,17 +565,15 @@ mod tests {
 
         let weak = with(|ack| {
             ack.qos_max = Qos::AtLeastOnce;
-            ack.receive_maximum = Some(20);
             ack.session_expiry_seconds = Some(60);
         });
-        let keys =
-            ["max_qos", "max_inflight_messages", "persistent_client_expiration", "queue_qos0_messages"];
+        let keys = ["max_qos", "persistent_client_expiration", "queue_qos0_messages"];
         for version in [good.version.clone(), None] {
             let is_mosquitto = version.is_some();
-            let broker = BrokerFacts { version, keeps_qos_0: Some(false), ..weak.clone() };
+            let broker = BrokerFacts { version, keeps_qos_0: Some(true), ..weak.clone() };
             let found = super::broker(&session, &roles, &Ok(broker));
             let advice: String = found.into_iter().filter_map(|result| result.advice).collect();
-            assert_eq!(keys.map(|key| advice.contains(key)), [is_mosquitto; 4], "{advice}");
+            assert_eq!(keys.map(|key| advice.contains(key)), [is_mosquitto; 3], "{advice}");
         }
     }
 

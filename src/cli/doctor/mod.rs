@@ -27,6 +27,7 @@ use fogfun_store::io::WITHOUT_LOG;
 use super::arguments::Doctor;
 use super::check_result::{CheckResult, Severity};
 use super::data::{with_data, with_data_in};
+use super::install::mosquitto;
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::cli::launch::as_node;
 use crate::cli::repair::{self, DatabaseCondition};
@@ -212,6 +213,9 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckR
         let roles: Vec<_> =
             members.chain([session]).filter(|it| !it.is_shared_outbox()).map(|it| &it.role).collect();
         report.extend(judge::broker(session, &roles, &broker_probe::probe(session)));
+    }
+    if mosquitto::has_endangered_bridge(specification.sessions().map(|session| session.broker.place())) {
+        report.push(judge::endangered_bridge());
     }
     for config in specification.connectors() {
         for mut each in config.probes(ProbePurpose::Doctor(status), fastrand::u64(..)) {

@@ -12,6 +12,7 @@ mod configuration;
 
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
@@ -40,6 +41,13 @@ pub(super) fn configure(root: &InstallRoot) {
     {
         print(&format!("warning: {problem}"));
     }
+}
+
+/// Whether one of these brokers is the board's own Mosquitto, and FogFun's settings let its bridge lose
+/// records.
+pub(crate) fn has_endangered_bridge(mut brokers: impl Iterator<Item = String>) -> bool {
+    let Some(owner) = OwnerConfiguration::read(Path::new("/")) else { return false };
+    owner.has_endangered_bridge() && brokers.any(|broker| is_on_this_machine(&broker, &owner.ports()))
 }
 
 fn apply(root: &InstallRoot, owner: &OwnerConfiguration) -> Result<(), String> {
