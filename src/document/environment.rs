@@ -34,6 +34,12 @@ pub(crate) fn substitute(
     Ok(result)
 }
 
+/// Returns the name of the variable, if the text is nothing but that variable.
+pub(crate) fn whole_variable(text: &str) -> Option<&str> {
+    let inside = text.strip_prefix("${")?.strip_suffix('}').filter(|inside| !inside.contains('}'))?;
+    Some(inside.split_once(":-").map_or(inside, |(name, _)| name))
+}
+
 fn value(inside: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<String, (String, String)> {
     let (name, default) = match inside.split_once(":-") {
         Some((name, default)) => (name, Some(default)),

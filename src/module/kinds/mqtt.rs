@@ -64,20 +64,39 @@ pub(super) fn qos(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) -
 
 pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<TopicTemplate> {
     let text = fields::text(node, errors)?;
+
+    // Neither error has a place, because its report would then quote a line that may have the URL.
+    let to_post = match errors.language(node.place) {
+        SourceLanguage::Rust => "to post to it, write `Output::post(\"home/webhook\", URL)`",
+        SourceLanguage::Python | SourceLanguage::Yaml => {
+            "to post to it, make it the `url` of a `fogfun.http.v1/egress`"
+        }
+    };
     if is_url(text) {
-        // The error has no place, because its report would then quote the line with the URL.
         let message = format!("in {}, {}", errors.line(node.place), TopicError::Url);
-        let help = match errors.language(node.place) {
-            SourceLanguage::Rust => "to post to it, write `Output::post(\"home/webhook\", URL)`",
-            SourceLanguage::Python | SourceLanguage::Yaml => {
-                "to post to it, make it the `url` of a `fogfun.http.v1/egress`"
-            }
+        return errors.reject(Span::NOWHERE, message, to_post.to_owned());
+    }
+    if let Some(name) = url_variable(node, errors) {
+        let message = format!(
+            "in {}, the value of `{name}` does not begin with `http://` or `https://`, so it would be \
+             published as a topic",
+            errors.line(node.place)
+        );
+        let remedy = match errors.language(node.place) {
+            SourceLanguage::Python => "add the scheme to the value".to_owned(),
+            SourceLanguage::Rust | SourceLanguage::Yaml => format!("add the scheme to the value, and {to_post}"),
         };
-        return errors.reject(Span::NOWHERE, message, help.to_owned());
+        return errors.reject(Span::NOWHERE, message, format!("{remedy}. If it is a topic, rename the variable"));
     }
 
     let template = TopicTemplate::parse(text);
     template.map_err(|error| errors.add(node.place, format!("`{text}`: {error}"), None)).ok()
+}
+
+/// Returns the name of the variable that is this whole value, if that name says that it is a URL.
+fn url_variable(node: &Yaml, errors: &ErrorCollector) -> Option<String> {
+    let (_, name) = errors.whole_variables.iter().find(|(place, _)| *place == node.place)?;
+    name.to_ascii_uppercase().ends_with("URL").then(|| name.clone())
 }
 
 /// Reads `user` and `passwordFile`.

@@ -398,6 +398,23 @@ fn no_error_quotes_the_secret_of_a_url() {
     }
 }
 
+#[test]
+fn a_variable_that_is_named_as_a_url_is_no_topic() {
+    let read = |topic: &str| {
+        let yaml = format!(
+            "kind: fogfun.mqtt.v1/listener\nspec: {{anonymous: true}}\n---\nkind: fogfun.mqtt.v1/egress\n\
+             spec: {{id: a/out, address: listener, format: text, topic: '{topic}'}}"
+        );
+        let environment = |name: &str| name.starts_with("NOTIFY").then(|| "ntfy.sh/hush".to_owned());
+        Specification::parse("module.yaml", &yaml, &environment).map(drop).map_err(|errors| errors.to_string())
+    };
+    for (topic, name) in [("${NOTIFY_URL}", "`NOTIFY_URL`"), ("${UNSET_URL:-ntfy.sh/hush}", "`UNSET_URL`")] {
+        let said = read(topic).unwrap_err();
+        assert!(said.contains(name) && said.contains("https://") && !said.contains("hush"), "{said}");
+    }
+    assert_eq!(read("${NOTIFY_TOPIC}"), Ok(()));
+}
+
 const KAFKA: &str = "\
 # A licence header.
 

@@ -27,7 +27,7 @@ from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exce
 from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
-from .topics import expand, fill, leading_variable, placeholders
+from .topics import expand, fill, is_url_variable, leading_variable, placeholders
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -199,7 +199,8 @@ class Egress:
         self._expanded = expand(to)
         # The variable that would decide may be missing in a test. Only a URL can have these keys.
         has_keys_of_url = any(keys[key] is not None for key in _KEYS_OF_URL)
-        self._is_http = "://" in self._expanded or (self._expanded.startswith("${") and has_keys_of_url)
+        is_unset_url = self._expanded.startswith("${") and (has_keys_of_url or is_url_variable(to))
+        self._is_http = "://" in self._expanded or is_unset_url
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         self._parameters = Parameters(to, keys["headers"]) if self._is_http or not to else None
         if answer is not None and self._parameters and "timeout" in self._parameters.names:

@@ -26,6 +26,12 @@ def leading_variable(text: str) -> str | None:
     return variable[1] if variable else None
 
 
+def is_url_variable(text: str) -> bool:
+    """Whether the text is nothing but a variable whose name says that it is a URL."""
+    variable = _VARIABLE.fullmatch(text)
+    return variable is not None and variable[1].upper().endswith("URL")
+
+
 def fill(topic: str, values: Mapping[str, object]) -> str:
     """Fills the placeholders of an expanded topic. In a test, a missing variable stands for its own name."""
     return _VARIABLE.sub(r"\1", topic).format_map(values)

@@ -42,10 +42,17 @@ class Variables(unittest.TestCase):
         with patch.dict(os.environ, TARGET="http://a"), self.assertRaisesRegex(TypeError, "has no `retain`"):
             application('Output("${TARGET}", str, retain=True)')
 
+    def test_a_url_without_its_scheme_is_refused_and_not_quoted(self):
+        with patch.dict(os.environ, NOTIFY_URL="ntfy.sh/hush"), self.assertRaises(Exception) as refusal:
+            Harness(application('Output("${NOTIFY_URL}", str)'))
+        self.assertIn("`NOTIFY_URL` does not begin with", str(refusal.exception))
+        self.assertNotIn("hush", str(refusal.exception))
+
     def test_a_test_runs_without_the_variable(self):
         for output, keywords, topic in [
             ('Output("${UNSET_TARGET}", str)', "", "UNSET_TARGET"),
             ('Output("${UNSET_TARGET}/{id}/{room}", str)', ", room='b'", "UNSET_TARGET/a/b"),
+            ('Output("${UNSET_URL}", str, name="phone")', "", "home/phone"),
             ('Output("${UNSET_TARGET}", str, method="PUT", name="phone")', "", "home/phone"),
         ]:
             with self.subTest(output):
