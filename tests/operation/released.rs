@@ -15,6 +15,7 @@ mod outputs;
 mod python;
 mod questions;
 mod sites;
+mod tills;
 mod time;
 mod web_service;
 
@@ -39,7 +40,7 @@ use crate::support::wire::{Qos, Version};
 const RELEASED: [&str; 3] = ["6b05614", "251d80b", "35cf874"];
 
 /// The commit whose programs and names must keep working.
-const LAST_RELEASE: &str = "fab3bac";
+const LAST_RELEASE: &str = "5141983";
 
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)

@@ -29,6 +29,14 @@ from processes import Bed, Node, cluster_options, kill, serving, until
 
 HERE = Path(__file__).parent
 APP_MODULE = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n"
+LISTENER_MODULE = """---
+kind: fogfun.mqtt.v1/listener
+spec:
+  port: ${PORT}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {address: listener}
+"""
 BROKER_SETTINGS = "listener %d 127.0.0.1\nallow_anonymous true\nmax_queued_messages 0\n"
 # The listener stores a will at most 10 s after its client has connected.
 WILL_STORED_SECONDS = 12
@@ -201,6 +209,30 @@ def make_books(maker: Maker) -> list[str]:
     return ["data", "expected", *files]
 
 
+def make_tills(maker: Maker) -> list[str]:
+    """The gate's field is renamed for the second start, so that its class is held."""
+    code = (HERE / "5141983/tills/app.py").read_text(encoding="utf-8")
+    maker.bed.write("app.py", code)
+    maker.bed.write("module.yaml", APP_MODULE + LISTENER_MODULE)
+    with maker.write_into_base() as node:
+        maker.publish("PORT", "gate/north", [5])
+        maker.publish("PORT", "sale/a", [json.dumps({"uuid": f"s{n}", "cents": 1}) for n in range(200)])
+        maker.publish("PORT", "weight/a", range(1_050))
+        maker.await_state(node, "shop/till a total", "200")
+        until("all weights are dead letters", lambda: count_dead_letters(node) == 1_050)
+
+    maker.bed.write("app.py", code.replace("opened", "passes"))
+    node = maker.start(variables=["DOWN=1"])
+    maker.publish("PORT", "gate/north", [2])
+    maker.publish("PORT", "weight/a", range(1_050, 1_100))
+    maker.publish("PORT", "sale/a", [json.dumps({"uuid": "s199", "cents": 7})])
+    maker.publish("PORT", "cart/ada", ["tea"])
+    until("the lookup fails", lambda: "the database is down" in node.ask("status"))
+    until("all weights are dead letters", lambda: count_dead_letters(node) >= 1_100)
+    kill_after_commit(node)
+    return ["data", "app.py", "module.yaml"]
+
+
 def make_cluster(maker: Maker) -> list[str]:
     """The meter counts on after the broker is down, and after the first leader was killed."""
     files = maker.copy_programs("app.py")
@@ -317,6 +349,10 @@ class Maker:
         return connection
 
 
+def count_dead_letters(node: Node) -> int:
+    return sum(worker["dead_letters"] for worker in node.status()["workers"])
+
+
 def stop(node: Node) -> None:
     node.process.terminate()
     node.process.wait()
@@ -343,6 +379,7 @@ SAMPLES = {
     "objects": make_objects,
     "outputs": make_outputs,
     "books": make_books,
+    "tills": make_tills,
     "cluster": make_cluster,
 }
 

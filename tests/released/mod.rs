@@ -5,13 +5,14 @@
 #![allow(dead_code, unused_imports, reason = "main functions are not called")]
 #![allow(clippy::all, reason = "released programs stay as they were")]
 
-#[path = "fab3bac/new/handler/main.rs"]
+#[path = "5141983/new/handler/main.rs"]
 mod new_handler;
-#[path = "fab3bac/new/object/main.rs"]
+#[path = "5141983/new/object/main.rs"]
 mod new_object;
 
-#[path = "fab3bac/names"]
+#[path = "5141983/names"]
 mod names {
+    mod asked_functions;
     mod conversions;
     mod functions;
     mod node;

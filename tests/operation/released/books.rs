@@ -12,13 +12,17 @@ use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::wait_until;
 
-const ARCHIVE: &str = "fab3bac/books";
+const ARCHIVES: [&str; 2] = ["fab3bac/books", "5141983/books"];
 
 /// The file `expected` has the rows that the sample's commit writes when it continues. With another key, a
 /// database that already has a row would store it again.
 #[test]
 fn waiting_results_and_a_retried_dead_letter_keep_their_keys() {
-    let Some(mut node) = start(free_port()) else { return };
+    ARCHIVES.into_iter().for_each(assert_keys_are_kept);
+}
+
+fn assert_keys_are_kept(archive: &str) {
+    let Some(mut node) = start(archive, free_port()) else { return };
     await_rows(&node, 4);
     assert_eq!(node.dead_letters().len(), 1, "{}", node.log_tail());
 
@@ -35,8 +39,12 @@ fn waiting_results_and_a_retried_dead_letter_keep_their_keys() {
 
 #[test]
 fn a_method_drops_the_repeats_of_stored_message_ids() {
+    ARCHIVES.into_iter().for_each(assert_repeats_are_dropped);
+}
+
+fn assert_repeats_are_dropped(archive: &str) {
     let port = free_port();
-    let Some(mut node) = start(port) else { return };
+    let Some(mut node) = start(archive, port) else { return };
 
     let sales = (1..=6).map(|cents| ToPublish {
         topic: "sale/a".to_owned(),
@@ -50,10 +58,10 @@ fn a_method_drops_the_repeats_of_stored_message_ids() {
     assert_eq!(node.counts_of("shop/till")["a"], 21);
 }
 
-fn start(port: u16) -> Option<Node> {
+fn start(archive: &str, port: u16) -> Option<Node> {
     let path = path_with_sdk()?;
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), "", &["--page", "off"]);
-    unpack(ARCHIVE, &node);
+    unpack(archive, &node);
     node.write_file("rows", "");
 
     node.start_with(&[("PATH", &path), ("PYTHONPATH", MODULE), ("PORT", &port.to_string())]);

@@ -18,7 +18,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 8] = [
+const ARCHIVES: [&str; 9] = [
     "ef6d19e/classes",
     "b7648e9/classes",
     "8ab88cc/classes",
@@ -27,6 +27,7 @@ const ARCHIVES: [&str; 8] = [
     "8a4b1a8/classes",
     "54eec73/classes",
     "fab3bac/classes",
+    "5141983/classes",
 ];
 
 fn meter(archive: &str) -> Node {
