@@ -23,7 +23,7 @@ fn each_end_of_a_call_reaches_the_continuation() {
     for (tag, beginning, calls) in [
         ("ada", "owner of ada", 1),
         ("stranger", "rejected, None: unknown tag", 1),
-        ("number", "unknown, None: the function's answer does not fit its type", 1),
+        ("list", "unknown, None: the function's answer does not fit its type", 1),
         ("large", "unknown, None: the function's answer has more than 122880 bytes", 1),
         // The first call ends its process, and may have had an effect before.
         ("exit", "unknown, None: unknown tag", 2),

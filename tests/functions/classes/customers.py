@@ -22,7 +22,7 @@ def find(tag: Delivery[str]) -> object:
         raise Reject("unknown tag")
     while tag.value == "hang" and os.path.exists("hang"):
         time.sleep(0.05)
-    return {"number": 7, "large": "a" * 300_000}.get(tag.value, f"owner of {tag.value}")
+    return {"list": [7], "large": "a" * 300_000}.get(tag.value, f"owner of {tag.value}")
 
 
 class Charger(Function, app=app):

@@ -15,11 +15,13 @@ from typing import Any, get_origin
 
 from .._calls.context import CallContext
 from .._calls.errors import OF_ASKED_FUNCTION, Reject
+from .._codecs.answers import ZONE
 from .._codecs.codec import Codec, convert
 from .._codecs.hints import evaluate, signature
 from .._values.json import read_json
 from .._values.plain import state_tree_json
 from .._values.typed import CONTENT, TYPENAME, LazyEgressMessage, Value
+from .._values.zones import Zone
 from .declarations import Place
 from .deliveries import CallThread, Delivery, Receiver, read_delivery
 
@@ -61,8 +63,9 @@ def check_parameter(receiver: Receiver) -> None:
         )
 
 
-def encode_answer(codec: Codec, returned: Any) -> bytes:
+def encode_answer(codec: Codec, returned: Any, zone: Zone | None) -> bytes:
     """Raises `ValueError` with the reason of the `Failed` that the asker gets instead."""
+    ZONE.set(zone)
     try:
         encoded = state_tree_json(convert(codec.dump, returned, "answer"))
     except Exception as error:
@@ -90,10 +93,10 @@ class Answerer:
     def handle(self, context: CallContext) -> None:
         if context.argument[TYPENAME] != ASKED:
             raise Reject(f"`{self._receiver.name}` takes no messages: ask the `Output` of this function")
-        verdict = self._judge(read_json(context.argument[CONTENT]))
+        verdict = self._judge(read_json(context.argument[CONTENT]), context.time_zone)
         context.send_egress(LazyEgressMessage("fogfun/verdict", verdict))
 
-    def _judge(self, asked: dict[str, Any]) -> Value:
+    def _judge(self, asked: dict[str, Any], zone: Zone | None) -> Value:
         try:
             delivery = read_delivery(self._codec, asked)
         except Reject as error:
@@ -122,7 +125,7 @@ class Answerer:
                 self._idle.append(self._running.pop(asker))
 
         try:
-            return Value(_RETURNED, True, encode_answer(self._answer_codec, returned))
+            return Value(_RETURNED, True, encode_answer(self._answer_codec, returned, zone))
         except ValueError as error:
             return _verdict(_UNFIT_ANSWER, str(error))
 

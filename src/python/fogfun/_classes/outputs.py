@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Mapping, Sequ
 from .._calls.context import RECORD, CallContext
 from .._calls.effects import egress_head
 from .._calls.sending import send_egress
+from .._codecs.answers import AnswerCodecs
 from .._codecs.codec import ANY, Codec, Shape
 from .._codecs.garbled import TextCheckingCodecs, checking_answers
 from .._codecs.outside import OutsideCodecs
@@ -432,7 +433,7 @@ class AskedFunction(FunctionEgress):
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
         super()._bind(namespace, attribute, codec)
-        self.answer_codec = StoredCodecs(self.place.globals).of(self.receiver.answer)
+        self.answer_codec = AnswerCodecs(self.place.globals).of(self.receiver.answer)
         self.answer_format = "raw"
         self._packer = Packer(attribute, self._codec, object, state_tree_json)
 

@@ -18,6 +18,7 @@ from .._questions.carried import encode_carried
 from .._questions.failed import Failed
 from .._values.plain import message_json
 from .._values.typed import LazyMessage, Value
+from .._values.zones import Zone
 from ._clock import Address, Clock, Timer
 from ._module import Module
 
@@ -40,7 +41,7 @@ def take_question(clock: Clock, module: Module | None, asker: Address, sent: Any
 
 
 def answer_question(
-    clock: Clock, outputs: list[Egress], egress: str, id: str | None, answer: Any
+    clock: Clock, outputs: list[Egress], egress: str, id: str | None, answer: Any, zone: Zone | None
 ) -> tuple[Message, Address]:
     """Ends the oldest open question to an egress. Returns the message for its asker, and its sender."""
     waiting = clock.set_by(EGRESS)
@@ -55,7 +56,7 @@ def answer_question(
         (it for it in outputs if isinstance(it, AskedFunction) and it.id == timer.sender[1]), None
     )
     if function and not isinstance(answer, Failed):
-        content = {"ticket": asked["ticket"], **_returned(function, answer)}
+        content = {"ticket": asked["ticket"], **_returned(function, answer, zone)}
     else:
         content = {"ticket": asked["ticket"], **_response(answer, asked["answer_format"])}
     return _answer((timer.message.target_typename, timer.message.target_id), content), timer.sender
@@ -78,9 +79,9 @@ def with_whole_ticket(clock: Clock, message: Message) -> Message:
     return _answer((message.target_typename, message.target_id), answer)
 
 
-def _returned(function: AskedFunction, answer: Any) -> dict[str, Any]:
+def _returned(function: AskedFunction, answer: Any, zone: Zone | None) -> dict[str, Any]:
     try:
-        return {"body": encode_answer(function.answer_codec, answer).decode()}
+        return {"body": encode_answer(function.answer_codec, answer, zone).decode()}
     except ValueError as error:
         return {"failure": str(error)}
 

@@ -192,7 +192,8 @@ class Harness:
         text or bytes as they are, and any other value as JSON. For a function, it is what that would return.
         """
         outputs = [output for members in self._classes.values() for output in members.outputs]
-        return self._with_consequences(self._call(*answer_question(self._clock, outputs, egress, id, answer)))
+        message, sender = answer_question(self._clock, outputs, egress, id, answer, self._zone)
+        return self._with_consequences(self._call(message, sender))
 
     def state(self, function: Union[str, Type[Function]], id: str, name: str) -> Any:
         """Returns what a field, or `context.storage.NAME`, would be in the next call."""

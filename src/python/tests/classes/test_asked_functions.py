@@ -7,7 +7,7 @@ import json
 import threading
 import unittest
 from concurrent.futures import Future, ThreadPoolExecutor
-from datetime import date
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 
@@ -49,6 +49,8 @@ WAIT_SECONDS = 30
 
 class Attempt:
     """Stands for the context of the node's message."""
+
+    time_zone = None
 
     def __init__(self, id: str, calls_max: int, value: object) -> None:
         asked = {"key": "k", "id": id, "asker": "park/charger", "calls_max": calls_max, "value": value}
@@ -166,6 +168,62 @@ class Verdicts(unittest.TestCase):
 
     def test_a_question_of_an_earlier_type_does_not_reach_the_function(self) -> None:
         self.assertRegex(Served(self.fail).ask(value=7), "^unfit-question the question does not fit")
+
+
+ROWS = """from dataclasses import dataclass
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import List, Optional, Union
+from fogfun import *
+app = App("park", zone="Asia/Tokyo")
+@dataclass
+class Row:
+    value: TYPE
+def find(key: Delivery[str]): ...
+class Charger(Function, app=app):
+    lookup = Output(find, str, answer=List[Row])
+    seen: str = ""
+    def plug(self):
+        self.ask(self.lookup, "a", timeout=60).then(self.found)
+    def found(self, rows: Union[List[Row], Failed]):
+        self.seen = rows.reason if isinstance(rows, Failed) else f"{type(rows[0].value).__name__} {rows[0].value}"
+app.Row = Row
+"""
+
+
+class Rows(unittest.TestCase):
+    def seen(self, type: str, value: object, *, as_dictionary: bool = False) -> str:
+        app = load(ROWS, ("TYPE", type), postponed=False)
+        harness = Harness(app)
+        harness.call("park/charger", "a", "plug")
+        harness.answer("find", [{"value": value} if as_dictionary else app.Row(value)])
+        return harness.state("park/charger", "a", "seen")
+
+    def test_a_value_as_a_database_returns_it_gets_its_declared_type(self) -> None:
+        for type, value, expected in [
+            ("bool", 1, "bool True"),
+            ("Optional[bool]", 0, "bool False"),
+            ("date", "2026-03-14", "date 2026-03-14"),
+            ("datetime", "2026-03-14 07:30:00", "datetime 2026-03-14 07:30:00+09:00"),
+            ("time", "07:30", "time 07:30:00"),
+            ("time", timedelta(hours=7, minutes=30), "time 07:30:00"),
+            ("Decimal", 0.1, "Decimal 0.1"),
+            ("float", Decimal("12.50"), "float 12.5"),
+            ("int", Decimal("12"), "int 12"),
+            ("Union[bool, date]", "2026-03-14", "date 2026-03-14"),
+        ]:
+            for as_dictionary in [False, True]:
+                with self.subTest(type=type, value=value, as_dictionary=as_dictionary):
+                    self.assertEqual(self.seen(type, value, as_dictionary=as_dictionary), expected)
+
+    def test_a_value_that_fits_stays_as_it_is(self) -> None:
+        self.assertEqual(self.seen("Union[float, str]", "7"), "str 7")
+        self.assertEqual(self.seen("datetime", datetime(2026, 3, 14)), "datetime 2026-03-14 00:00:00")
+
+    def test_a_value_that_would_lose_its_meaning_fails_with_its_place(self) -> None:
+        for type, value in [("str", None), ("int", Decimal("12.5")), ("bool", 2)]:
+            with self.subTest(type=type, value=value):
+                self.assertIn("`answer[0].value` must be", self.seen(type, value))
 
 
 class Guards(unittest.TestCase):
