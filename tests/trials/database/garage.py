@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import shlex
+import time
+from collections.abc import Callable, Sequence
 
 import pages
-from processes import Bed, Node, until
+from processes import Bed, Node, claim, until
 
 PAGE = "database.md"
 OUTPUT = "garage/write"
+LOOKUP = "Look something up"
+# The page lets a server close an idle connection or transaction after 15 s.
+IDLE_SECONDS = 17
 MODULE = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\nkind: fogfun.mqtt.v1/listener\nspec: {}\n"
 
 
@@ -23,6 +28,29 @@ def code_for_server(heading: str) -> str:
     refused = re.findall(r"`(refused=\[.*?\])`", section)[0]
     code = re.sub(r"refused=\[.*?\]", refused, code_for_sqlite())
     return insert_before(code, "class Car(", pages.block(PAGE, heading, "py", 1))
+
+
+def code_with_lookup_at_server(heading: str) -> str:
+    code = with_section(code_for_server(heading), "A monthly report")
+    code = with_section(code, LOOKUP)
+    return insert_before(code, "class Billing(", pages.block(PAGE, LOOKUP, "py", 1))
+
+
+def try_new_customers(garage: Garage, run_sql: Callable[[str], object]) -> None:
+    """The lookups must find each row that was committed before them."""
+    [create] = pages.commands(PAGE, LOOKUP, 1)
+    for statement in shlex.split(create.line)[-1].split(";"):
+        run_sql(statement)
+
+    garage.leave("AB-123", 1)
+    garage.await_bill("AB-123: 1 cents for Ada")
+    for name, idle_seconds in [("Bob", 0), ("Cleo", IDLE_SECONDS)]:
+        time.sleep(idle_seconds)
+        run_sql(f"INSERT INTO customers VALUES ('of-{name}', '{name}')")
+        garage.leave(f"of-{name}", 2)
+        garage.await_bill(f"of-{name}: 2 cents for {name}")
+    assert "find_customer" not in garage.log(), garage.log()
+    claim("a lookup finds a row that was added after the first one, also after an idle time")
 
 
 def with_section(code: str, heading: str) -> str:
@@ -67,3 +95,6 @@ class Garage(Node):
 
     def await_dead_letters(self, count: int) -> None:
         until(f"{count} dead letters exist", lambda: self.ask("dlq", "list").count(OUTPUT) == count)
+
+    def await_bill(self, text: str) -> None:
+        until(f"the bill says `{text}`", lambda: f"to bill/{text}" in self.ask("why", "garage/billing"))

@@ -11,7 +11,7 @@ import time
 
 import pages
 import rack
-from garage import PAGE, Garage, code_for_server, insert_before
+from garage import PAGE, Garage, code_for_server, code_with_lookup_at_server, insert_before, try_new_customers
 from mariadb_server import MariaDb
 from postgres import PgBouncer, Postgres
 from processes import Bed, claim, until
@@ -101,6 +101,11 @@ def try_server(
     bed: Bed, program: str, heading: str, server: Server, variables: list[str], now: str
 ) -> Garage:
     server.run(pages.block(PAGE, heading, "sql", 1))
+    with Bed() as own_bed:
+        host = ["nsenter", "--net=/run/netns/board0"]
+        try_new_customers(Garage(own_bed, program, code_with_lookup_at_server(heading), variables, host), server.run)
+    server.run("DELETE FROM events")
+
     garage = start_garage(bed, program, heading, variables, board=0)
     try_rows(garage, server, now)
     try_cut_cable(garage, server)

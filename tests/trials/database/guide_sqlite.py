@@ -12,7 +12,7 @@ import time
 from contextlib import closing
 
 from card import Card
-from garage import OUTPUT, Garage, code_for_sqlite, insert_before, with_section
+from garage import OUTPUT, Garage, code_for_sqlite, insert_before, try_new_customers, with_section
 from processes import Bed, claim, until
 
 FILE = "card/garage.db"
@@ -186,12 +186,17 @@ def try_lookups(garage: Garage, _: Card) -> None:
     claim("each lookup gives one bill, after failed calls and a kill")
 
 
+def try_later_rows(garage: Garage, _: Card) -> None:
+    try_new_customers(garage, lambda statement: sql(garage.bed, statement))
+
+
 def main(program: str) -> None:
     code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
     code = with_section(code, "A monthly report")
     code_with_lookups = with_section(code, "Look something up")
     trials = [try_power_cuts, try_times, try_huge_number, try_other_files, try_clean_stops, try_report]
-    for trial, app in [*((it, code) for it in trials), (try_lookups, code_with_lookups)]:
+    with_lookups = [(try_lookups, code_with_lookups), (try_later_rows, code_with_lookups)]
+    for trial, app in [*((it, code) for it in trials), *with_lookups]:
         with Bed() as bed, Card(bed, "card") as card:
             bed.run("ip", "link", "set", "lo", "up").check_returncode()
             trial(Garage(bed, program, app, [f"DATABASE={FILE}"]), card)
