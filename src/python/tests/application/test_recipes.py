@@ -1,10 +1,13 @@
 """Runs the code of the guide's recipes in the harness."""
 
+import os
 import unittest
 from contextlib import nullcontext
 from datetime import datetime
+from unittest.mock import patch
 
 import fogfun
+from fogfun._application.wiring import wiring
 from fogfun.testing import Harness
 
 from tests.support import ROOT, load
@@ -14,6 +17,7 @@ NAMES = ["recipes.md", "http-egress.md", "python.md", "flink.md", "windows.md"]
 PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
 LEAK = "Sending results over HTTP"
 FORECAST = "An answer from a web service"
+REST_API = "Home Assistant's entities and services"
 MIDNIGHT = object()
 NO_VALUES = ["null", '"unavailable"', '"unknown"', [], {}]
 PAUSE = "A switch that pauses an automation"
@@ -67,7 +71,8 @@ class Recipes(unittest.TestCase):
             self.assertLessEqual(len(block(title, "python").splitlines()), 25, title)
 
     def test_the_light_goes_on_unless_home_assistant_says_that_it_is_day(self) -> None:
-        harness = harness_of("Home Assistant's entities and services")
+        with patch.dict(os.environ, HA_TOKEN="token"):
+            harness = harness_of(REST_API)
         for sun, expected in [
             ({"state": "above_horizon", "attributes": {}}, []),
             ({"state": "below_horizon"}, [{"entity_id": "light.hall"}]),
@@ -77,6 +82,12 @@ class Recipes(unittest.TestCase):
             self.assertEqual(values(harness.answer("read", sun)), expected)
         with harness.downtime(60):
             self.assertEqual(harness.publish("contacts/hall", "open").asked, [])
+
+    def test_the_rest_api_needs_its_token_and_repeats_no_failed_script(self) -> None:
+        with patch.dict(os.environ), self.assertRaisesRegex(Exception, "`HA_TOKEN` is not set"):
+            os.environ.pop("HA_TOKEN", None)
+            harness_of(REST_API)
+        self.assertRegex(wiring(load(block(REST_API, "python")), "app.py"), r"refused: \[401, ?500\]")
 
     def test_energy_adds_up_until_midnight(self):
         steps = [{"energy": 1}, {"energy": 2.2}, {"energy": 2.2}, {"schedule": "midnight"}, None, MIDNIGHT]
