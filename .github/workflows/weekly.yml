@@ -29,7 +29,7 @@ jobs:
           - simulator
           - brokers clouds slow-link
           - kafka guide-kafka http-egress database
-          - guide-serverless guide-machines spreadsheets
+          - guide-serverless guide-machines guide-pins spreadsheets
           - listener crowd paho sites web-socket
           - hostile fuzzers mistakes
           - mutants rust-mutants

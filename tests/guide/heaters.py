@@ -97,8 +97,8 @@ async def serve_oven(port: int) -> None:
     server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
     await server.register_namespace("urn:oven")
 
-    temperature = await server.nodes.objects.add_variable("ns=2;s=Temperature", "2:Temperature", 21.5)
-    set_point = await server.nodes.objects.add_variable("ns=2;s=SetPoint", "2:SetPoint", 21.5)
+    temperature = await add_variable(server, "Temperature")
+    set_point = await add_variable(server, "SetPoint")
     await set_point.set_writable()
     refuse_time_stamps(server, set_point.nodeid)
 
@@ -113,6 +113,11 @@ async def serve_oven(port: int) -> None:
                 await server.write_attribute_value(set_point.nodeid, ua.DataValue(ua.Variant(celsius)))
             await temperature.write_value(math.nan if broken.is_set() else celsius)
             await asyncio.sleep(0.2)
+
+
+async def add_variable(server: Server, name: str) -> Any:
+    node = ua.NodeId.from_string(f"ns=2;s={name}")
+    return await server.nodes.objects.add_variable(node, ua.QualifiedName(name, 2), 21.5)
 
 
 def refuse_time_stamps(server: Server, node: ua.NodeId) -> None:
