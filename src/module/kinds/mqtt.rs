@@ -84,9 +84,15 @@ pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<Topic
         );
         let remedy = match errors.language(node.place) {
             SourceLanguage::Python => "add the scheme to the value".to_owned(),
-            SourceLanguage::Rust | SourceLanguage::Yaml => format!("add the scheme to the value, and {to_post}"),
+            SourceLanguage::Rust | SourceLanguage::Yaml => {
+                format!("add the scheme to the value, and {to_post}")
+            }
         };
-        return errors.reject(Span::NOWHERE, message, format!("{remedy}. If it is a topic, rename the variable"));
+        return errors.reject(
+            Span::NOWHERE,
+            message,
+            format!("{remedy}. If it is a topic, rename the variable"),
+        );
     }
 
     let template = TopicTemplate::parse(text);

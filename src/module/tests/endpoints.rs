@@ -406,7 +406,9 @@ fn a_variable_that_is_named_as_a_url_is_no_topic() {
              spec: {{id: a/out, address: listener, format: text, topic: '{topic}'}}"
         );
         let environment = |name: &str| name.starts_with("NOTIFY").then(|| "ntfy.sh/hush".to_owned());
-        Specification::parse("module.yaml", &yaml, &environment).map(drop).map_err(|errors| errors.to_string())
+        Specification::parse("module.yaml", &yaml, &environment)
+            .map(drop)
+            .map_err(|errors| errors.to_string())
     };
     for (topic, name) in [("${NOTIFY_URL}", "`NOTIFY_URL`"), ("${UNSET_URL:-ntfy.sh/hush}", "`UNSET_URL`")] {
         let said = read(topic).unwrap_err();
