@@ -36,7 +36,7 @@ fn a_test_calls_the_function_with_the_delivery_of_its_question() -> Result {
     let effects = harness.publish("charger/north/tag", "04A2")?;
     let owner = find_owner(effects.asked[0].delivery::<String>()?)?;
 
-    harness.answer("park/lookup", serde_json::to_string(&owner)?)?;
+    harness.answer("park/lookup", &serde_json::to_string(&owner)?)?;
     assert_eq!(harness.object::<Charger>("north")?.owner.as_deref(), Some("Ada"));
     Ok(())
 }
