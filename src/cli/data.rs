@@ -187,6 +187,7 @@ fn data_of_state(command: &mut StateCommand) -> (&mut PathBuf, DataUse) {
         StateCommand::Export(export) => (&mut export.data, DataUse::Keeps),
         StateCommand::Import(import) => (&mut import.data, DataUse::Destroys),
         StateCommand::Rename(rename) => (&mut rename.data, DataUse::Destroys),
+        StateCommand::Release(release) => (&mut release.data, DataUse::Destroys),
     }
 }
 

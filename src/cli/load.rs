@@ -41,8 +41,7 @@ use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::replica_options::use_replicas;
 use super::start_check::try_programs;
-use super::suspected_renames::refuse_for_install;
-use super::{Exit, Failure, print, print_error, wiring};
+use super::{Exit, Failure, print, print_error, suspected_renames, wiring};
 use crate::loading::board::fit_to_hardware;
 use crate::loading::module_file::{ModuleFile, OBJECTS_MARK};
 use crate::loading::review::Review;
@@ -67,9 +66,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     if is_under_dev() {
         application.specification.allow_breakpoints();
         application.specification.use_own_client_ids();
-    } else {
-        application.edits = file.edits(&review);
     }
+    application.edits = file.edits(&review);
     use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
     if arguments.for_dry_run {
         dry_run::prepare(&mut application)?;
@@ -90,10 +88,9 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
         );
     }
 
-    // Logs the warnings about the code, and stores its declarations (classes, fields and methods). `dev` does
-    // that itself, at each reload. If the directory is locked, another node runs there, whose declarations
-    // must not be replaced.
-    if !is_under_dev() && !admin::is_locked(&data) {
+    // Logs the warnings about the code, and stores its declarations (classes, fields and methods). If the
+    // directory is locked, another node runs there, whose declarations must not be replaced.
+    if !admin::is_locked(&data) {
         review.unserved.iter().chain(review.warnings_of_node()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, review.declarations_of_node());
     }
@@ -242,7 +239,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         return Ok(Exit::Done);
     }
 
-    refuse_for_install(&review, &arguments.data)?;
+    suspected_renames::check(&review, &arguments.data)?;
     let application = link(module, &name, &text, &board, None)?;
     print_warnings(&application, &review);
     check_tls(&application)?;

@@ -2,6 +2,7 @@
 //!
 //! The node does the work, so a migration that has started finishes even if this command exits.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -66,12 +67,37 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     let to = if migration.name.is_some() { "NEW_NAME" } else { "NEW_TYPE" };
     let command = |action| with_data(&Migration { action, ..migration.clone() }.command(), &data);
     print(&format!("found: the states of {}", count(ids, "id")));
+    if migration.name.is_none() {
+        let names = stored_names(&data, &migration.function_type)?;
+        print(&format!("all of these would go: {}", Vec::from_iter(names).join(", ")));
+        let one = Migration { name: Some("NAME".to_owned()), ..migration.clone() };
+        print(&format!("to see what only one of them has: {}", with_data(&one.command(), &data)));
+    }
     print(&format!("to delete them permanently: {}", command(Action::Delete)));
     print(&format!("to rename them: {}", command(Action::Rename { to: to.to_owned(), replace: false })));
     if let Some(command) = command_for_objects(&data, &migration) {
         print(&format!("to remove the objects, with their timers, topics and entities: {command}"));
     }
     Ok(Exit::Done)
+}
+
+fn stored_names(data: &Path, function_type: &str) -> Result<BTreeSet<String>, Failure> {
+    let mut names = BTreeSet::new();
+    let mut after = None;
+    loop {
+        let request = AdminRequest::StoredStates { after, only: Some(function_type.to_owned()) };
+        let AdminReply::StoredStates { states, next } = ask::reply(data, &request)? else {
+            return Err(ask::unexpected());
+        };
+
+        // A node of 0.1.6 counts all types.
+        let of_type = states.into_iter().filter(|stored| stored.function_type == function_type);
+        names.extend(of_type.filter_map(|stored| stored.name));
+        if next.is_none() {
+            return Ok(names);
+        }
+        after = next;
+    }
 }
 
 /// Counts the ids that have this state of a function type, or any of its states.

@@ -50,6 +50,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
         StateCommand::Delete(delete) if delete.all_ids => migrate::delete_for_all_ids(delete),
         StateCommand::Delete(delete) => self::delete(delete),
         StateCommand::Rename(rename) => migrate::rename(rename),
+        StateCommand::Release(release) => super::suspected_renames::release(release),
         StateCommand::Export(export) => table::export(&export),
         StateCommand::Import(import) => table::import(&import),
     }

@@ -6,7 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::objects as for_operator;
+use fogfun_core::value::Builtin;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::shape::{Shape, Structs};
 
@@ -29,6 +33,38 @@ pub(crate) struct Declarations {
     /// The earlier form of the classes that wait: see `edits/kept.rs`.
     #[serde(skip_serializing)]
     pub(crate) unconfirmed: BTreeMap<String, Option<DeclaredClass>>,
+}
+
+impl Declarations {
+    pub(crate) fn parse(json: &str) -> Result<Self, serde_json::Error> {
+        let mut declarations: Self = serde_json::from_str(json)?;
+        for (function_type, object) in for_operator::Declarations::parse(json).objects {
+            let Some(class) = declarations.classes.get_mut(&function_type) else { continue };
+            for field in object.fields {
+                if let Some(declared) = class.fields.get_mut(&field.state) {
+                    declared.default = default_of(&field).map(|default| default.to_string());
+                }
+            }
+        }
+        Ok(declarations)
+    }
+}
+
+fn default_of(field: &for_operator::Field) -> Option<Value> {
+    let Some(default) = &field.default else { return Some(Value::Null) };
+    let bytes = BASE64_STANDARD.decode(default).ok()?;
+    let Some(builtin) = Builtin::decode(&field.typename, &bytes) else {
+        return Some(serde_json::from_slice(&bytes).unwrap_or_else(|_| bytes.into()));
+    };
+    Some(match builtin.ok()? {
+        Builtin::Bool(truth) => truth.into(),
+        Builtin::Int(number) => number.into(),
+        Builtin::Long(number) => number.into(),
+        Builtin::Unsigned(number) => number.into(),
+        Builtin::Float(number) => number.into(),
+        Builtin::Double(number) => number.into(),
+        Builtin::Text(text) => text.into(),
+    })
 }
 
 #[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +119,12 @@ pub(crate) struct DeclaredField {
     pub(crate) topic: Option<String>,
     /// Whether the field is an entity of Home Assistant; `None` if an earlier version wrote the JSON.
     pub(crate) has_entity: Option<bool>,
+    /// The `unique_id`s that the code gives the field's entities. Other entities are identified by the topic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unique_ids: Vec<String>,
+    /// The field's default as JSON; `None` if it is unknown. [`Declarations::parse`] takes it from `objects`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) default: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -68,6 +68,8 @@ fn describe_reducers(windows: &WindowsConstant) -> Option<(String, u32)> {
 }
 
 fn describe_field(field: &StoredField) -> DeclaredField {
+    let unique_ids =
+        field.declared.entities.iter().filter_map(|keys| keys["discovery"]["unique_id"].as_str());
     DeclaredField {
         name: field.declared.name.to_owned(),
         place: field.declared.place.to_owned(),
@@ -75,6 +77,8 @@ fn describe_field(field: &StoredField) -> DeclaredField {
         expires: 0.0,
         topic: topic_of(field),
         has_entity: Some(!field.declared.entities.is_empty()),
+        unique_ids: unique_ids.map(str::to_owned).collect(),
+        default: None,
     }
 }
 

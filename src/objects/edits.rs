@@ -3,6 +3,8 @@
 //! Only declarations are compared, so each warning says what happens if such data is stored. A warning
 //! begins with the line of the new code, and its remedy is in the language of that code.
 
+mod attributes;
+mod defaults;
 mod kept;
 mod parameters;
 mod suspects;
@@ -42,7 +44,7 @@ pub fn compare(before: &str, now: &str, renames: &[Rename]) -> Result<Comparison
         return Ok(Comparison { to_keep: now.to_owned(), ..Comparison::default() });
     }
     let edit =
-        DeclarationChange { before: &kept::last_run(before)?, now: &serde_json::from_str(now)?, renames };
+        DeclarationChange { before: &kept::last_run(before)?, now: &Declarations::parse(now)?, renames };
 
     let mut warnings = Vec::new();
     for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.check_class(former, class)) {

@@ -49,6 +49,9 @@ pub(crate) struct Attribute {
     #[serde(rename = "type")]
     pub(crate) shape: Shape,
     pub(crate) is_required: bool,
+    /// The attribute's default as JSON. Only Python declares it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) default: Option<String>,
 }
 
 impl Shape {

@@ -68,7 +68,7 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> 
         AdminReply::Migration { .. }
         | AdminReply::StoredStates { .. }
         | AdminReply::Objects { .. }
-        | AdminReply::EntitySettings { .. }
+        | AdminReply::StoredJson { .. }
         | AdminReply::LetterBatch { .. }
         | AdminReply::Retained { .. } => {
             unreachable!("the page sends no request that has this reply")

@@ -29,6 +29,7 @@ use super::channels::credit_of;
 use super::delayed::TimerKey;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::ShellRequest;
+use super::refresh::{ENTITY_SETTINGS, UNRELATED_NAMES};
 use super::states::EntriesToDelete;
 use super::task_error::TaskError;
 use super::{CONNECTOR_TYPE, InvocationMonitor, Worker, refresh};
@@ -118,9 +119,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             AdminRequest::Objects { function_type, .. } => {
                 Err(TaskError::Refused(format!("`{function_type}` is not a function type")))
             }
-            AdminRequest::EntitySettingsGet => refresh::read_entity_settings(&self.storage),
+            AdminRequest::EntitySettingsGet => refresh::read_json(ENTITY_SETTINGS, &self.storage),
             AdminRequest::EntitySettingsSet { json } => {
-                Ok(refresh::write_entity_settings(now, &json, &mut self.storage, &mut self.epochs))
+                Ok(refresh::write_json(now, ENTITY_SETTINGS, &json, &mut self.storage, &mut self.epochs))
+            }
+            AdminRequest::UnrelatedNamesGet => refresh::read_json(UNRELATED_NAMES, &self.storage),
+            AdminRequest::UnrelatedNamesSet { json } => {
+                Ok(refresh::write_json(now, UNRELATED_NAMES, &json, &mut self.storage, &mut self.epochs))
             }
             AdminRequest::RetainedList { after } => {
                 Ok(refresh::list_retained(&cursor(after)?, &self.storage)?)
@@ -151,8 +156,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             AdminRequest::MigrationProgress => {
                 Ok(AdminReply::Migration { status: self.passes.migrator.latest().map(Box::new) })
             }
-            AdminRequest::StoredStates { after } => {
-                self.search(now).count_stored(&*self.config.application, &cursor(after)?)
+            AdminRequest::StoredStates { after, only } => {
+                self.search(now).count_stored(&*self.config.application, only, &cursor(after)?)
             }
             AdminRequest::DeadLetterList { letters, after, entries_max } => {
                 self.letters().list(&letters, &cursor(after)?, count(entries_max))

@@ -28,6 +28,26 @@ class Other(Function, app=app):
     def pid(self) -> int:
         return os.getpid()
 ";
+const NESTED_METER: &str = "
+import os
+from dataclasses import dataclass
+from typing import Annotated
+from fogfun import App, Function, Key, on_request
+app = App('home')
+@dataclass
+class Totals:
+    kwh: int = 0
+class Meter(Function, app=app):
+    totals: Totals = Totals()
+    @on_request
+    def add(self, number: int) -> int:
+        self.totals.kwh += number
+        return self.totals.kwh
+class Other(Function, app=app):
+    @on_request
+    def pid(self) -> int:
+        return os.getpid()
+";
 const PUBLISHING_METER: &str = "
 from fogfun import App, Field, Function, on
 app = App('home')
@@ -122,7 +142,7 @@ fn a_renamed_field_waits_through_restarts_until_it_has_its_stored_name() {
         let status = wait_held(&stage);
         assert!(status.contains("home/meter waits") && status.contains("name=\"total\""), "{status}");
     }
-    assert!(stage.node.log().contains("with both in the code"), "{}", stage.node.log_tail());
+    assert!(stage.node.log().contains("Is it a rename? If so,"), "{}", stage.node.log_tail());
     restart_with(&mut stage, &with_stored_name());
     assert_eq!(stage.ask("meter/north/add", "1"), "503");
 }
@@ -195,6 +215,61 @@ fn a_class_that_is_renamed_with_its_field_waits_until_both_have_moved() {
 }
 
 #[test]
+fn a_released_class_keeps_all_values_and_runs_with_the_earlier_code_too() {
+    let Some(mut stage) = counted() else { return };
+    assert_eq!(stage.node.command(&["state", "release", "home/meter"]).status.code(), Some(3));
+
+    restart_with(&mut stage, &with_renamed_field());
+    wait_held(&stage);
+    run(&stage, &["state", "release", "home/meter"]);
+    assert_eq!(stage.ask("meter/north/add", "1"), "1");
+    restart_with(&mut stage, &meter());
+    assert_eq!(stage.ask("meter/north/add", "1"), "501");
+}
+
+#[test]
+fn a_renamed_attribute_waits_until_it_has_its_key_or_is_released() {
+    let Some(mut stage) = Stage::with_app(NESTED_METER) else { return };
+    stage.start(&[]);
+    assert_eq!(stage.ask("meter/north/add", "500"), "500");
+
+    let renamed = NESTED_METER.replace("kwh", "energy");
+    restart_with(&mut stage, &renamed);
+    stage.send("meter/north/add", "1");
+    assert!(wait_held(&stage).contains("Key(\"kwh\")"));
+    restart_with(&mut stage, &renamed.replace("energy: int", "energy: Annotated[int, Key('kwh')]"));
+    assert_eq!(stage.ask("meter/north/add", "1"), "502");
+
+    restart_with(&mut stage, &renamed);
+    wait_held(&stage);
+    run(&stage, &["state", "release", "home/meter"]);
+    assert_eq!(stage.ask("meter/north/add", "1"), "1");
+    restart_with(&mut stage, NESTED_METER);
+    assert_eq!(stage.ask("meter/north/add", "1"), "503");
+}
+
+#[test]
+fn only_the_records_that_waited_behind_a_hold_are_queued() {
+    let counts_queued =
+        |code: &str| code.replace("+= number", "+= number * (10 if self.record.queued else 1)");
+    let Some(mut stage) = counted() else { return };
+    restart_with(&mut stage, &counts_queued(&with_renamed_field()));
+    wait_held(&stage);
+    stage.send("meter/north/add", "1");
+
+    run(&stage, &["state", "rename", "home/meter", "total", "energy"]);
+    wait_until("the class runs", WAIT_MAX, || !is_holding(&stage.node));
+    assert_eq!(stage.ask("meter/north/add", "1"), "511");
+}
+
+#[test]
+fn the_preview_of_deleting_a_whole_class_names_its_fields() {
+    let Some(stage) = counted() else { return };
+    let preview = stage.says(&["state", "delete", "home/meter", "--all-ids"]);
+    assert!(preview.contains("all of these would go: total\n"), "{preview}");
+}
+
+#[test]
 fn an_unrelated_field_starts_after_the_old_values_are_deleted() {
     let Some(mut stage) = counted() else { return };
     restart_with(&mut stage, &with_renamed_field());
@@ -241,11 +316,13 @@ fn check_fails_only_for_install_and_only_if_values_would_be_left_behind() {
             .envs(variables.iter().copied())
             .output()
             .unwrap();
-        if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+        let errors = String::from_utf8(output.stderr).unwrap();
+        if output.status.success() { Ok(errors.contains("will wait")) } else { Err(errors) }
     };
     let of_install = [("FOGFUN_INSTALLING", "1")];
-    assert_eq!(check(&with_renamed_field(), &[]), Ok(()));
-    assert_eq!(check(&meter().replace("spare", "note"), &of_install), Ok(()));
+    assert_eq!(check(&with_renamed_field(), &[]), Ok(true));
+    assert_eq!(check(&meter().replace("spare", "note"), &[]), Ok(false));
+    assert_eq!(check(&meter().replace("spare", "note"), &of_install), Ok(false));
     let refusal = check(&with_renamed_field(), &of_install).unwrap_err();
     assert!(refusal.contains("seems renamed to `energy`") && refusal.contains("name=\"total\""), "{refusal}");
     assert!(!refusal.contains("fogfun state"), "{refusal}");

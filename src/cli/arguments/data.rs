@@ -49,6 +49,7 @@ pub(crate) enum StateCommand {
     Set(StateSet),
     Delete(StateDelete),
     Rename(StateRename),
+    Release(StateRelease),
     Export(StateExport),
     Import(StateImport),
 }
@@ -179,6 +180,18 @@ pub(crate) struct StateRename {
     /// overwrite the states that exist under the new name already
     #[argh(switch)]
     pub(crate) replace: bool,
+    /// the data directory (default: ./data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
+
+/// Let a class run that waits because its state seems renamed, although it is not. Nothing is deleted.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "release", example = "{command_name} home/light")]
+pub(crate) struct StateRelease {
+    /// function type, namespace/name
+    #[argh(positional)]
+    pub(crate) function_type: String,
     /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,

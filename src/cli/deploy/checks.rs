@@ -63,7 +63,8 @@ fn refusals_of_renames(application: &Application, boards: &[BoardFacts]) -> Vec<
     // A status has no unused fields of objects in Rust. So a stored name that the code spells out is trusted
     // here, and the node holds the class if that name is wrong.
     let knows_fields = status.is_some() && application.package.is_none();
-    let returns = |it: &SuspectedRename| it.present().all(has_values) || it.is_spelled_out && !knows_fields;
+    let returns =
+        |it: &SuspectedRename| it.returns_to_values(has_values) || it.is_spelled_out && !knows_fields;
     application.suspects.iter().filter(|it| !returns(it)).map(SuspectedRename::refusal).collect()
 }
 
@@ -499,10 +500,9 @@ mod tests {
             function_type: "home/meter".to_owned(),
             name: Some("total".to_owned()),
             new_names: vec!["energy".to_owned()],
-            moved_to: None,
             finding: "app.py:4: it seems renamed".to_owned(),
             remedy: "keep its name".to_owned(),
-            is_spelled_out: false,
+            ..SuspectedRename::default()
         }
     }
 

@@ -19,7 +19,6 @@
 mod broker;
 mod console;
 mod debugger;
-mod edits;
 mod examples;
 mod files;
 mod hints;
@@ -37,7 +36,6 @@ use fogfun_core::admin::wording::with_data;
 use fogfun_disk::dev_mark;
 use fogfun_module::{Module, Specification, without_origins};
 
-use self::edits::DeclarationTracker;
 use self::files::ProjectFileWatcher;
 use self::keyboard::{Keyboard, TICK};
 use self::mode::DevMode;
@@ -72,7 +70,6 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
         keyboard: Keyboard::new()?,
         node: NodeProcess::new(arguments, manifest.clone()),
         records: RecordConsoles::default(),
-        edits: DeclarationTracker::default(),
         specification: Specification::default(),
     };
     let exit = runner.run(directory, read);
@@ -85,7 +82,6 @@ struct DevSession<'a> {
     keyboard: Keyboard,
     node: NodeProcess<'a>,
     records: RecordConsoles,
-    edits: DeclarationTracker,
     /// The module of the node's last start.
     specification: Specification,
 }
@@ -96,7 +92,7 @@ impl DevSession<'_> {
         directory: &Path,
         read: impl Fn() -> Result<(String, Specification, Review), Failure>,
     ) -> Result<Exit, Failure> {
-        let (mut running, specification, review) = read()?;
+        let (mut running, specification, mut loaded) = read()?;
         if !self.connect(specification)? {
             return Ok(Exit::Done);
         }
@@ -119,7 +115,6 @@ impl DevSession<'_> {
             }
         }
 
-        self.edits.on_load(review);
         self.node.start(&report)?;
 
         while !self.keyboard.poll_stop() {
@@ -127,11 +122,8 @@ impl DevSession<'_> {
             let is_debugging =
                 self.node.debugger.as_mut().is_some_and(|it| it.serve_prompt(&self.keyboard.lines));
             let is_ready = self.node.is_ready()?;
-            if self.node.identity.is_some() {
-                self.edits.on_running(self.node.data());
-            }
             if is_ready && !is_debugging {
-                self.records.prompt_if_due(self.edits.declarations());
+                self.records.prompt_if_due(loaded.declarations.as_deref().unwrap_or_default());
                 self.records.publish_until(tick, &self.keyboard.lines, self.node.data());
             }
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));
@@ -142,7 +134,11 @@ impl DevSession<'_> {
             match read() {
                 Err(Failure(_, errors)) => print_error(&format!("{errors}\n{NOT_RELOADED}")),
                 Ok((text, _, review)) if text == running && self.node.reload_programs() => {
-                    self.edits.on_load(review)
+                    // The node logs the warnings about edits when the new program listens.
+                    for finding in review.unserved.iter().chain(&review.unused_values) {
+                        print_error(&format!("warning: {finding}"));
+                    }
+                    loaded = review;
                 }
                 Ok(_) if !self.node.build()? => print_error(NOT_RELOADED),
                 Ok((text, specification, review)) => {
@@ -151,7 +147,7 @@ impl DevSession<'_> {
                         break;
                     }
                     running = text;
-                    self.edits.on_load(review);
+                    loaded = review;
                     self.node.start(&report)?;
                 }
             }
@@ -197,9 +193,6 @@ impl DevSession<'_> {
 
     fn stop(&mut self) {
         self.node.stop();
-        if self.node.identity.is_some() {
-            self.edits.on_end(self.node.data());
-        }
         if self.mode == DevMode::Live
             && let Some(identity) = self.node.identity
         {

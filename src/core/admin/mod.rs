@@ -127,8 +127,12 @@ pub enum AdminRequest {
     /// Returns the migration that is running, or else the last one since the start.
     MigrationProgress,
     /// Counts one page of the ids that have state, by function type. For functions served by a program that
-    /// the node starts, it also counts by state name.
-    StoredStates { after: Option<String> },
+    /// the node starts, it also counts by state name. With `only`, it counts just that type, also by name.
+    StoredStates {
+        after: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        only: Option<String>,
+    },
     /// Sends an operator's requests, such as setting a field, to objects of a class. Waits some seconds for
     /// their answers.
     Objects { function_type: String, asks: Vec<objects::ObjectAsk> },
@@ -136,6 +140,10 @@ pub enum AdminRequest {
     EntitySettingsGet,
     /// Replaces what [`Self::EntitySettingsGet`] returns.
     EntitySettingsSet { json: String },
+    /// Returns the stored [`UnrelatedNames`](suspected_rename::UnrelatedNames).
+    UnrelatedNamesGet,
+    /// Replaces what [`Self::UnrelatedNamesGet`] returns.
+    UnrelatedNamesSet { json: String },
     /// Lists one page of the listener's stored retained values.
     RetainedList { after: Option<String> },
     /// Lists the listener's clients with their subscriptions, in the order of their ids.
@@ -229,7 +237,8 @@ impl AdminRequest {
             Self::ClientList { .. } => true,
             Self::ClientQueueDrop { .. } => false,
             Self::Binds { .. } | Self::EntitySettingsGet | Self::RetainedList { .. } => true,
-            Self::EntitySettingsSet { .. } => false,
+            Self::UnrelatedNamesGet => true,
+            Self::EntitySettingsSet { .. } | Self::UnrelatedNamesSet { .. } => false,
             Self::Objects { .. } | Self::ObjectDelete { .. } | Self::TimerCancel { .. } => false,
             Self::MessageSetAside { .. } | Self::RecordSend { .. } => false,
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
@@ -333,8 +342,8 @@ pub enum AdminReply {
         #[serde(deserialize_with = "lenient::list")]
         answers: Vec<objects::ObjectAnswer>,
     },
-    /// The stored settings of entities. The text is empty if there are none.
-    EntitySettings {
+    /// The settings of entities, or the unrelated names. The text is empty if none are stored.
+    StoredJson {
         json: String,
     },
     /// Retained records as the listener stores them, in base64. They are paged like [`Self::State`].

@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Migration, Rename};
+use super::Rename;
+use super::wording::shell_quoted;
 use crate::value::TypeName;
 
-/// A class, or a field, table or windows of one, that seems renamed. The new code would start again from
-/// default values, so the class waits until the stored states or the user have decided.
+/// A class, or a field, attribute, fixed id, table or windows of one, that seems renamed. The new code would
+/// start again from default values, so the class waits until the stored states or the user have decided.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct SuspectedRename {
@@ -18,6 +19,9 @@ pub struct SuspectedRename {
     /// The function type of the new states, if a field has moved to another class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<String>,
+    /// Set if the state `name` stays. There are no `new_names` then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<RenamedPart>,
     /// What seems renamed, with the line of the new code, in a sentence without a full stop.
     pub finding: String,
     /// What to write in the code to keep the stored name, such as "give it `Field(…, name="total")`".
@@ -25,7 +29,46 @@ pub struct SuspectedRename {
     /// Whether the code spells out each new stored name, as the remedy of an earlier rename does.
     #[serde(skip)]
     pub is_spelled_out: bool,
+    /// Whether the node runs under `dev`, which loads the code when it is saved.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_under_dev: bool,
 }
+
+/// What seems renamed within a state, or beside it.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum RenamedPart {
+    /// The key of an attribute that is gone, and those that may replace it.
+    Attribute { old: String, new: Vec<String> },
+    /// The fixed id of a class that publishes the state.
+    Id { old: String, new: String },
+}
+
+/// The pairs of names that an operator has declared unrelated with `state release`, the newest last.
+///
+/// The node stores them with its data, so that they hold on every board. A pair has no direction, so it also
+/// holds when the earlier code returns.
+#[derive(Serialize, Deserialize, Debug, Default)]
+pub struct UnrelatedNames(Vec<[String; 2]>);
+
+impl UnrelatedNames {
+    /// Reads what the node has stored. An empty text has no pairs.
+    pub fn parse(json: &str) -> Self {
+        serde_json::from_str(json).unwrap_or_default()
+    }
+
+    pub fn add(&mut self, suspect: &SuspectedRename) {
+        self.0.extend(suspect.pairs());
+        self.0.drain(..self.0.len().saturating_sub(UNRELATED_PAIRS_MAX));
+    }
+
+    pub fn excuses(&self, suspect: &SuspectedRename) -> bool {
+        suspect.pairs().iter().all(|pair| self.0.contains(pair))
+    }
+}
+
+/// The most pairs that a node remembers, in about 100 KB. Each takes an edit and a command of the operator.
+const UNRELATED_PAIRS_MAX: usize = 1_000;
 
 /// A function type with one of its states, or with `None` for all of them.
 pub type StoredName<'a> = (&'a str, Option<&'a str>);
@@ -39,7 +82,30 @@ impl SuspectedRename {
     /// Whether the new code would leave stored values behind. It does not if the old name has none, or if it
     /// returns to names that all have values.
     pub fn loses_values(&self, mut has_values: impl FnMut(StoredName<'_>) -> bool) -> bool {
-        has_values(self.former()) && !self.present().all(has_values)
+        has_values(self.former()) && !self.returns_to_values(has_values)
+    }
+
+    /// Whether all new names have values already. Those of a part cannot be told from the state's.
+    pub fn returns_to_values(&self, has_values: impl FnMut(StoredName<'_>) -> bool) -> bool {
+        self.part.is_none() && self.present().all(has_values)
+    }
+
+    /// Returns the old name with each new one, both in full and in sorted order.
+    fn pairs(&self) -> Vec<[String; 2]> {
+        let full = |(function_type, name): StoredName<'_>| format!("{function_type} {}", name.unwrap_or(""));
+        let state = full(self.former());
+        let (old, new): (_, Vec<_>) = match &self.part {
+            None => (state, self.present().map(full).collect()),
+            Some(RenamedPart::Attribute { old, new }) => {
+                (format!("{state}.{old}"), new.iter().map(|new| format!("{state}.{new}")).collect())
+            }
+            Some(RenamedPart::Id { old, new }) => {
+                (format!("{state} of {old}"), vec![format!("{state} of {new}")])
+            }
+        };
+
+        let sorted = |new: String| if old <= new { [old.clone(), new] } else { [new, old.clone()] };
+        new.into_iter().map(sorted).collect()
     }
 
     pub fn former(&self) -> StoredName<'_> {
@@ -65,50 +131,62 @@ impl SuspectedRename {
         names.filter_map(|(function_type, _)| TypeName::parse(function_type).ok()).collect()
     }
 
-    /// Tells the operator of a node that runs the new code which class waits, and how to keep its values.
-    /// Each case has a way that needs no shell. The text has no final full stop.
+    /// Tells the operator of a node that runs the new code which class waits, and what ends the wait. The
+    /// text has no final full stop.
     pub fn text(&self) -> String {
-        let Self { function_type, name, .. } = self.clone();
         format!(
-            "{}. If the two are unrelated, start once with both in the code, or delete the old values with \
-             `{}`",
-            self.text_of_rename(),
-            Migration { function_type, name, action: Action::Count }.command()
+            "{} waits instead of starting again from default values. {}. Is it a rename? If so, {}. If not, run \
+             `fogfun state release {}`, which deletes nothing",
+            self.waiting_types(),
+            self.finding,
+            self.remedy_on_node(),
+            shell_quoted(&self.function_type)
         )
     }
 
-    fn text_of_rename(&self) -> String {
-        let Self { function_type, finding, remedy, .. } = self;
-        let waits = format!("waits instead of starting again from default values. {finding}. If so,");
-        if let Some(new) = &self.moved_to {
-            return format!("{new}, and {function_type} too, {waits} {remedy}, and restart the node");
+    /// Tells the author of the new code what a node will do with it.
+    pub fn forecast(&self) -> String {
+        format!(
+            "{}, so {} will wait. Is it a rename? If so, {}",
+            self.finding,
+            self.waiting_types(),
+            self.remedy
+        )
+    }
+
+    fn waiting_types(&self) -> String {
+        match (&self.name, &self.moved_to) {
+            (None, _) => self.new_names.join(", "),
+            (Some(_), None) => self.function_type.clone(),
+            (Some(_), Some(new)) => format!("{new}, and {} too,", self.function_type),
         }
+    }
+
+    /// A new name in the code would leave the messages behind that wait for a renamed class.
+    fn remedy_on_node(&self) -> String {
         if self.name.is_some() {
-            return format!("{function_type} {waits} {remedy}, and restart the node");
+            let load = if self.is_under_dev { "save the file" } else { "restart the node" };
+            return format!("{}, and {load}", self.remedy);
         }
 
         let new = if let [only] = &self.new_names[..] { only } else { "NEW_TYPE" };
-        let rename = Rename { function_type: function_type.clone(), name: None, to: new.to_owned() };
-        format!(
-            "{} {waits} run `{}`, or add a document `fogfun.state.v1/rename` with `{{function: {new}, \
-             formerly: {function_type}}}` to module.yaml. You can also {remedy}, but the messages that wait \
-             now would stay behind",
-            self.new_names.join(", "),
-            rename.migration().command()
-        )
+        let rename = Rename { function_type: self.function_type.clone(), name: None, to: new.to_owned() };
+        format!("run `{}`", rename.migration().command())
     }
 
     /// Says why `install` and `deploy` refuse the new code. It advises no command, because the old code still
-    /// runs, and would start again from default values after a `state rename` or a `state delete`.
+    /// runs, and would start again from default values after a `state rename`.
     pub fn refusal(&self) -> String {
-        format!(
-            "{}{}\nIf so, {}.\nIf the two are \
-             unrelated, take two steps: first add the new one beside the old one, and then remove the \
-             old one.",
-            self.finding,
-            Self::HARM,
-            self.remedy
-        )
+        let steps = match self.part {
+            Some(RenamedPart::Id { .. }) => {
+                "first stop publishing the field, and then change the id and publish it again"
+            }
+            Some(RenamedPart::Attribute { .. }) | None => {
+                "first add the new one beside the old one, and then remove the old one"
+            }
+        };
+        let Self { finding, remedy, .. } = self;
+        format!("{finding}{}\nIs it a rename? If so, {remedy}.\nIf not, take two steps: {steps}.", Self::HARM)
     }
 }
 
@@ -126,5 +204,21 @@ mod tests {
         let loses = |stored: &[&str]| suspect.loses_values(|(_, name)| stored.contains(&name.unwrap()));
         assert!(loses(&["old"]) && loses(&["old", "one"]));
         assert!(!loses(&[]) && !loses(&["one"]) && !loses(&["old", "one", "two"]));
+    }
+
+    #[test]
+    fn names_that_were_released_are_unrelated_in_both_directions() {
+        let suspect = |old: &str, new: &[&str]| SuspectedRename {
+            name: Some(old.to_owned()),
+            new_names: new.iter().map(|&name| name.to_owned()).collect(),
+            ..SuspectedRename::default()
+        };
+        let mut unrelated = UnrelatedNames::parse("");
+        unrelated.add(&suspect("motions", &["level"]));
+
+        let unrelated = UnrelatedNames::parse(&serde_json::to_string(&unrelated).unwrap());
+        assert!(unrelated.excuses(&suspect("motions", &["level"])));
+        assert!(unrelated.excuses(&suspect("level", &["motions"])));
+        assert!(!unrelated.excuses(&suspect("motions", &["level", "count"])));
     }
 }

@@ -10,7 +10,7 @@ impl AdminRequest {
     /// Returns the workers that must answer the request: the owner of the id if the request names one, or
     /// else all workers. A page of `StoredStates` goes only to the owner of its cursor.
     pub fn workers(&self, placement: Placement) -> Vec<WorkerIndex> {
-        if let Self::StoredStates { after } = self {
+        if let Self::StoredStates { after, .. } = self {
             return vec![
                 placement.owner(after.as_deref().and_then(group_of_cursor).unwrap_or(KeyGroup::FIRST)),
             ];
@@ -49,6 +49,7 @@ impl AdminRequest {
             | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => Some(id),
             Self::Migrate { .. } | Self::MigrationProgress => Some(MIGRATION_ID),
             Self::EntitySettingsGet | Self::EntitySettingsSet { .. } => Some(ENTITY_SETTINGS_ID),
+            Self::UnrelatedNamesGet | Self::UnrelatedNamesSet { .. } => Some(ENTITY_SETTINGS_ID),
             Self::Status
             | Self::StateList { .. }
             | Self::IdList { .. }
@@ -109,6 +110,8 @@ impl AdminRequest {
             | Self::Objects { .. }
             | Self::EntitySettingsGet
             | Self::EntitySettingsSet { .. }
+            | Self::UnrelatedNamesGet
+            | Self::UnrelatedNamesSet { .. }
             | Self::RetainedList { .. }
             | Self::ClientList { .. }
             | Self::ObjectDelete { .. }
@@ -273,7 +276,7 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
         (
             one @ (AdminReply::Status(_)
             | AdminReply::Why(_)
-            | AdminReply::EntitySettings { .. }
+            | AdminReply::StoredJson { .. }
             | AdminReply::Retained { .. }
             | AdminReply::Clients { .. }
             | AdminReply::Migration { .. }

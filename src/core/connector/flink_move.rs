@@ -100,6 +100,8 @@ impl MovePhase {
             | StoredStates { .. }
             | EntitySettingsGet
             | EntitySettingsSet { .. }
+            | UnrelatedNamesGet
+            | UnrelatedNamesSet { .. }
             | RetainedList { .. }
             | ClientList { .. }
             | Binds { .. }

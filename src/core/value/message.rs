@@ -70,7 +70,7 @@ impl Headers {
     }
 
     /// Whether the record waited at its broker, in Kafka or in the client that sent it while the node was
-    /// disconnected.
+    /// disconnected. A record that has waited because its class was held counts too.
     ///
     /// MQTT does not mark where such a backlog ends, so the first live records after it count as queued too.
     #[must_use]

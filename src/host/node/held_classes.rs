@@ -1,7 +1,8 @@
 //! Releases the classes that wait because their state seems renamed, as soon as no stored value can be lost.
 //!
 //! The workers hold such a class from the start, because only a search of all stored states can tell whether
-//! the old name has values. This task searches at the start, after an edit, and after each migration.
+//! the old name has values. This task searches at the start, after an edit, after each migration, and after
+//! `state release`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,9 @@ use fogfun_core::admin::{AdminRequest, AlarmKind, EventText, Rename, StoredState
 use fogfun_process::inbox::Inbox;
 use smol::{LocalExecutor, Task};
 
-use super::stored_states::{await_end_of_migration, visit_stored};
+use super::stored_states::{await_end_of_migration, unrelated_names, visit_stored};
 use crate::connections::timeout::timeout;
+use crate::dev::is_under_dev;
 use crate::event::ShellEvent;
 use crate::programs::edits::EditWatch;
 
@@ -59,7 +61,9 @@ impl HeldClassTask {
     }
 
     pub(super) fn on_request(&self, request: &AdminRequest) {
-        if matches!(request, AdminRequest::Migrate { .. }) && !request.only_reads() {
+        let may_release =
+            matches!(request, AdminRequest::Migrate { .. } | AdminRequest::UnrelatedNamesSet { .. });
+        if may_release && !request.only_reads() {
             self.search.edits.outdate();
         }
     }
@@ -85,11 +89,19 @@ impl HeldClassSearch {
         self.withdrawn_types.replace(self.edits.withdrawn_types().await);
 
         let mut suspects = self.edits.suspects();
+        if !suspects.is_empty() {
+            let unrelated = unrelated_names(&self.inbox).await?;
+            suspects.retain(|suspect| !unrelated.excuses(suspect));
+        }
+
         let with_values = self.find_values(&suspects).await?;
         let has_values = |(function_type, name): StoredName<'_>| {
             with_values.contains(&(function_type.to_owned(), name.map(str::to_owned)))
         };
-        let confirmed: Vec<_> = suspects.iter().filter(|it| it.loses_values(has_values)).cloned().collect();
+        let harmful = suspects.iter().filter(|suspect| suspect.loses_values(has_values));
+        let confirmed: Vec<_> = harmful
+            .map(|suspect| SuspectedRename { is_under_dev: is_under_dev(), ..suspect.clone() })
+            .collect();
 
         // A class that waits keeps all its suspects, because a migration may give their old names values.
         suspects.retain(|suspect| confirmed.iter().any(|other| other.holds(&suspect.function_type)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fogfun_core::admin::suspected_rename::UnrelatedNames;
 use fogfun_core::admin::{AdminAnswer, AdminReply, AdminRequest, IncompleteReasons, StoredStates};
 use fogfun_process::inbox::Inbox;
 use smol::Timer;
@@ -17,7 +18,7 @@ pub(super) async fn visit_stored(
 ) -> Option<()> {
     let mut after = None;
     loop {
-        let reply = ask(inbox, AdminRequest::StoredStates { after }).await?;
+        let reply = ask(inbox, AdminRequest::StoredStates { after, only: None }).await?;
         let AdminReply::StoredStates { states, next } = reply else { return None };
         states.into_iter().for_each(&mut visit);
         if next.is_none() {
@@ -35,6 +36,13 @@ pub(super) async fn await_end_of_migration(inbox: &Inbox<ShellEvent>) {
     {
         Timer::after(MIGRATION_POLL_INTERVAL).await;
     }
+}
+
+pub(super) async fn unrelated_names(inbox: &Inbox<ShellEvent>) -> Option<UnrelatedNames> {
+    let AdminReply::StoredJson { json } = ask(inbox, AdminRequest::UnrelatedNamesGet).await? else {
+        return None;
+    };
+    Some(UnrelatedNames::parse(&json))
 }
 
 async fn ask(inbox: &Inbox<ShellEvent>, request: AdminRequest) -> Option<AdminReply> {

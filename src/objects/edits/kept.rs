@@ -22,7 +22,7 @@ const WITHDRAWN_KEY: &str = "withdrawn";
 
 /// Reads kept declarations, with each class as it last ran.
 pub(super) fn last_run(kept: &str) -> Result<Declarations, serde_json::Error> {
-    let mut declarations: Declarations = serde_json::from_str(kept)?;
+    let mut declarations = Declarations::parse(kept)?;
     for (function_type, class) in std::mem::take(&mut declarations.unconfirmed) {
         match class {
             Some(class) => declarations.classes.insert(function_type, class),

@@ -2,16 +2,21 @@
 //!
 //! | gone | a new one could take its place if it |
 //! |---|---|
-//! | a field without `expires` | has its topic, or else has a type that its stored values fit |
-//! | a published field | has its topic in another class |
+//! | a field without `expires` | has its topic or entity, or else an equal default and a fitting type |
+//! | a published field | has its topic or entity in another class |
+//! | an attribute within such a field | is in its dataclass, with an equal default and a fitting type |
+//! | the fixed id of a class | publishes such a field to the same topic |
 //! | windows | has the same kind of result, and the same code for `reduce` |
 //! | a table or buffer | is a table or buffer, whose types are not declared |
-//! | a class with state | has all its states, all topics of its inputs, or the topic of one of its fields |
+//! | a class with state | stores anything, and has all its states, all its inputs, or a field's topic |
 
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::SuspectedRename;
+use fogfun_core::admin::suspected_rename::RenamedPart;
 
+use super::attributes::RenamedAttribute;
+use super::defaults::{are_equal, read_default};
 use super::{ClassComparison, DeclarationChange, at};
 use crate::declarations::{DeclaredClass, DeclaredField};
 use crate::shape::Shape;
@@ -38,12 +43,10 @@ impl DeclarationChange<'_> {
         let new_names: Vec<String> = heirs.iter().map(|(name, _)| (*name).clone()).collect();
         let mut suspects = vec![SuspectedRename {
             function_type: former.to_owned(),
-            name: None,
-            moved_to: None,
             finding: finding(place, &what, &new_names),
             new_names,
             remedy,
-            is_spelled_out: false,
+            ..SuspectedRename::default()
         }];
 
         // A field that was renamed with its class must still wait after the states have moved.
@@ -77,6 +80,13 @@ impl ClassComparison<'_> {
                 suspects.extend(self.suspect(state, &what, remedy, &self.heirs_of_field(field)));
             }
         }
+        for (former, old) in before.fields.iter().filter(|(_, it)| it.expires == 0.0) {
+            let state = self.present_state(former);
+            let Some(new) = now.fields.get(state) else { continue };
+            suspects.extend(self.suspect_of_id(state, old, new));
+            let attributes = self.renamed_attributes(old, new).into_iter();
+            suspects.extend(attributes.map(|attribute| self.suspect_of_attribute(state, new, attribute)));
+        }
         for (state, _) in self.gone(&before.windows, &now.windows) {
             let what = format!("the method {}.{state}", now.name);
             let remedy = now.language.keep_windows(state);
@@ -94,6 +104,47 @@ impl ClassComparison<'_> {
         suspects
     }
 
+    /// With another fixed id, a new object would publish its defaults to the old one's topic.
+    fn suspect_of_id(
+        &self,
+        state: &str,
+        old: &DeclaredField,
+        new: &DeclaredField,
+    ) -> Option<SuspectedRename> {
+        let (old_id, new_id) = self.before.id.as_ref().zip(self.now.id.as_ref())?;
+        if old_id == new_id || !shares_topic((self.before, old), (self.now, new)) {
+            return None;
+        }
+
+        let what = format!("the object `{old_id}` of {}, which publishes `{}`,", self.now.name, new.name);
+        Some(SuspectedRename {
+            function_type: self.function_type.to_owned(),
+            name: Some(state.to_owned()),
+            part: Some(RenamedPart::Id { old: old_id.clone(), new: new_id.clone() }),
+            finding: finding(&self.now.place, &what, std::slice::from_ref(new_id)),
+            remedy: format!("write `{}` again, because an object keeps its id", self.now.language.id(old_id)),
+            ..SuspectedRename::default()
+        })
+    }
+
+    fn suspect_of_attribute(
+        &self,
+        state: &str,
+        field: &DeclaredField,
+        attribute: RenamedAttribute,
+    ) -> SuspectedRename {
+        let RenamedAttribute { title, old_key, new_keys } = attribute;
+        let what = format!("the attribute {title} in {}.{}", self.now.name, field.name);
+        SuspectedRename {
+            function_type: self.function_type.to_owned(),
+            name: Some(state.to_owned()),
+            finding: finding(&field.place, &what, &new_keys),
+            remedy: self.now.language.keep_attribute(&old_key),
+            part: Some(RenamedPart::Attribute { old: old_key, new: new_keys }),
+            ..SuspectedRename::default()
+        }
+    }
+
     /// Says how to keep the values of a field that is gone.
     pub(super) fn remedy_for_field(&self, state: &str, field: &DeclaredField) -> String {
         if self.heir_in_other_class(field).is_some() {
@@ -101,7 +152,7 @@ impl ClassComparison<'_> {
         }
 
         let mut added = self.added(&self.before.fields, &self.now.fields);
-        if added.any(|(_, new)| shares_topic(field, new) && !self.fits(&field.shape, &new.shape)) {
+        if added.any(|(_, new)| self.has_topic_of(field, new) && !self.fits(&field.shape, &new.shape)) {
             return "keep the old field too, and convert its values as in the recipe \"A new shape for a \
                     state\", because they do not fit the new type"
                 .to_owned();
@@ -111,23 +162,27 @@ impl ClassComparison<'_> {
 
     /// Returns the new field of another class that has taken the topic of `field`, and that class's type.
     fn heir_in_other_class(&self, field: &DeclaredField) -> Option<(&str, Heir<'_>)> {
-        if self.now.fields.values().any(|own| shares_topic(field, own)) {
+        if self.now.fields.values().any(|own| self.has_topic_of(field, own)) {
             return None;
         }
         self.edit.now.classes.iter().find_map(|(function_type, class)| {
             let before = self.edit.before.classes.get(function_type);
             let is_new = |state: &str| before.is_none_or(|before| !before.fields.contains_key(state));
-            let (state, new) =
-                class.fields.iter().find(|(state, new)| shares_topic(field, new) && is_new(state))?;
+            let (state, new) = class
+                .fields
+                .iter()
+                .find(|(state, new)| shares_topic((self.before, field), (class, new)) && is_new(state))?;
             Some((function_type.as_str(), Heir { state, place: &new.place, is_spelled_out: false }))
         })
     }
 
     fn heirs_of_field(&self, field: &DeclaredField) -> Vec<Heir<'_>> {
         let added = || self.added(&self.before.fields, &self.now.fields);
-        let mut heirs: Vec<_> = added().filter(|(_, new)| shares_topic(field, new)).collect();
+        let mut heirs: Vec<_> = added().filter(|(_, new)| self.has_topic_of(field, new)).collect();
         if heirs.is_empty() {
-            heirs = added().filter(|(_, new)| self.fits(&field.shape, &new.shape)).collect();
+            heirs = added()
+                .filter(|(_, new)| self.fits(&field.shape, &new.shape) && may_start_alike(field, new))
+                .collect();
         }
         heirs
             .into_iter()
@@ -156,7 +211,11 @@ impl ClassComparison<'_> {
             .collect()
     }
 
-    fn fits(&self, old: &Shape, new: &Shape) -> bool {
+    fn has_topic_of(&self, old: &DeclaredField, new: &DeclaredField) -> bool {
+        shares_topic((self.before, old), (self.now, new))
+    }
+
+    pub(super) fn fits(&self, old: &Shape, new: &Shape) -> bool {
         self.comparison("").problems(old, new, "").is_empty()
     }
 
@@ -172,11 +231,11 @@ impl ClassComparison<'_> {
         Some(SuspectedRename {
             function_type: self.function_type.to_owned(),
             name: Some(state.to_owned()),
-            moved_to: None,
             finding: finding(place, what, &new_names),
             new_names,
             remedy,
             is_spelled_out: heirs.iter().all(|heir| heir.is_spelled_out),
+            ..SuspectedRename::default()
         })
     }
 
@@ -203,8 +262,10 @@ impl ClassComparison<'_> {
 pub(super) fn could_replace(old: &DeclaredClass, new: &DeclaredClass) -> bool {
     let has_states = lasting_states(old).all(|state| lasting_states(new).any(|other| other == state));
     let has_inputs = !old.topics.is_empty() && old.topics.is_subset(&new.topics);
-    let has_output = old.fields.values().any(|old| new.fields.values().any(|new| shares_topic(old, new)));
-    lasting_states(old).next().is_some() && (has_states || has_inputs || has_output)
+    let is_taken = |field| new.fields.values().any(|other| shares_topic((old, field), (new, other)));
+    let has_output = old.fields.values().any(is_taken);
+    let stores_anything = !new.fields.is_empty() || lasting_states(new).next().is_some();
+    lasting_states(old).next().is_some() && stores_anything && (has_states || has_inputs || has_output)
 }
 
 /// Returns the names of a class's states, except those that expire.
@@ -213,8 +274,20 @@ fn lasting_states(class: &DeclaredClass) -> impl Iterator<Item = &String> {
     fields.chain(class.windows.keys()).chain(class.tables.keys())
 }
 
-fn shares_topic(old: &DeclaredField, new: &DeclaredField) -> bool {
-    old.topic.is_some() && old.topic == new.topic
+/// Whether two fields, each with its class, have one topic or one entity.
+fn shares_topic(old: (&DeclaredClass, &DeclaredField), new: (&DeclaredClass, &DeclaredField)) -> bool {
+    let outlets = |(class, field): (&DeclaredClass, &DeclaredField)| -> Vec<String> {
+        let with_id = |text: &String| text.replace("{id}", class.id.as_deref().unwrap_or("{id}"));
+        field.topic.iter().chain(&field.unique_ids).map(with_id).collect()
+    };
+    let of_new = outlets(new);
+    outlets(old).iter().any(|outlet| of_new.contains(outlet))
+}
+
+/// Whether two fields have an equal default. One that an earlier version has not recorded may be equal.
+fn may_start_alike(old: &DeclaredField, new: &DeclaredField) -> bool {
+    let [old, new] = [old, new].map(|field| read_default(field.default.as_deref(), &field.shape));
+    old.zip(new).is_none_or(|(old, new)| are_equal(&old, &new))
 }
 
 fn finding(place: &str, what: &str, new_names: &[String]) -> String {

@@ -63,6 +63,13 @@ impl Language {
         }
     }
 
+    pub(super) fn keep_attribute(self, key: &str) -> String {
+        match self {
+            Python => format!("write `Annotated[…, Key(\"{key}\")]` as its type"),
+            Rust => format!("mark it with `#[serde(alias = \"{key}\")]`"),
+        }
+    }
+
     pub(super) fn keep_parameter(self, key: &str) -> String {
         match self {
             Python => format!("write `Annotated[…, Key(\"{key}\")]`"),
@@ -87,16 +94,16 @@ impl Language {
     /// Returns the warning for a removed attribute. A Python dataclass keeps its stored values, but a Rust
     /// struct erases them.
     pub(super) fn lost_attribute(self, name: &str, key: &str, path: &str) -> String {
-        match self {
-            Python => format!(
-                "the attribute `{name}` of {path} is gone, so its stored values would not be read. If you have \
-                 renamed it, write `Annotated[…, Key(\"{key}\")]` as its type"
-            ),
+        let harm = match self {
+            Python => {
+                format!("the attribute `{name}` of {path} is gone, so its stored values would not be read")
+            }
             Rust => format!(
                 "the field `{key}` of {path} is gone, so its stored values would not be read, and the next \
-                 change would erase them. If you have renamed it, mark it with `#[serde(alias = \"{key}\")]`"
+                 change would erase them"
             ),
-        }
+        };
+        format!("{harm}. If you have renamed it, {}", self.keep_attribute(key))
     }
 
     pub(super) fn type_text(self, shape: &Shape) -> String {

@@ -167,7 +167,7 @@ impl RefreshAttempt {
         }
 
         match (step, response) {
-            (RefreshStep::ReadSettings, RefreshIoResponse::Admin(AdminReply::EntitySettings { json })) => {
+            (RefreshStep::ReadSettings, RefreshIoResponse::Admin(AdminReply::StoredJson { json })) => {
                 self.settings = Some(EgressSettings::new(&self.application, &json));
             }
             (RefreshStep::StoreSettings, RefreshIoResponse::Admin(AdminReply::Done { .. })) => {}

@@ -187,7 +187,10 @@ impl TypeWalk<'_> {
         let (required, sample) = self.required_fields(&fields);
         let attributes = fields.into_iter().map(|(key, field)| {
             let name = self.field_of_alias(key, &field).unwrap_or_else(|| key.to_owned());
-            (key.to_owned(), Attribute { is_required: required.contains(&name), name, shape: field.shape })
+            (
+                key.to_owned(),
+                Attribute { default: None, is_required: required.contains(&name), name, shape: field.shape },
+            )
         });
         let attributes = attributes.collect();
         self.tracer.structs.insert(name, attributes);
@@ -233,7 +236,12 @@ impl TypeWalk<'_> {
             }
             sample = sample.or(content.sample.map(|content| format!("{{{}:{content}}}", json!(variant))));
             let name = self.tracer.add_struct(&format!("{}::{variant}", named.name));
-            let attribute = Attribute { name: variant.to_owned(), shape: content.shape, is_required: true };
+            let attribute = Attribute {
+                default: None,
+                name: variant.to_owned(),
+                shape: content.shape,
+                is_required: true,
+            };
             self.tracer.structs.insert(name.clone(), [(variant.to_owned(), attribute)].into());
             options.push(Shape::Struct(name));
         }

@@ -369,29 +369,31 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
     pub(super) fn count_stored(
         &self,
         application: &dyn Wiring,
+        only: Option<String>,
         after: &[u8],
     ) -> Result<AdminReply, TaskError> {
+        let wanted = SearchFilter { function_type: only, ..SearchFilter::default() };
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut counts_names = false;
-        let end =
-            self.visit_states(&SearchFilter::default(), after, PageBoundary::Address, &mut |key, _| {
-                let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
-                    return SearchControl::On;
-                };
+        let end = self.visit_states(&wanted, after, PageBoundary::Address, &mut |key, _| {
+            let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
+                return SearchControl::On;
+            };
 
-                let address = after_address(function_type, id);
-                if address != last_address {
-                    last_address = address;
-                    counts_names = TypeName::parse(function_type)
+            let address = after_address(function_type, id);
+            if address != last_address {
+                last_address = address;
+                counts_names = wanted.function_type.is_some()
+                    || TypeName::parse(function_type)
                         .is_ok_and(|it| application.is_in_program(&it) || application.is_class(&it));
-                    *counts.entry((function_type.to_owned(), None)).or_default() += 1;
-                }
-                if counts_names {
-                    *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
-                }
-                if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
-            })?;
+                *counts.entry((function_type.to_owned(), None)).or_default() += 1;
+            }
+            if counts_names {
+                *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
+            }
+            if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
+        })?;
 
         let next = match end {
             // Continue after the last address, so that the rest of its table is not counted again.

@@ -3,10 +3,13 @@
 //! While a function type is renamed, an id's mailboxes under the old and the new type are one queue. A
 //! message for either type joins the end of that queue, so it overtakes none that is still to be moved.
 
+use std::sync::Arc;
+
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName};
 
 use super::{InstanceIndex, Instances, SchedulingState};
+use crate::REPLY_TYPE;
 
 #[derive(Clone, Debug)]
 pub(crate) enum MigrationPause {
@@ -165,7 +168,13 @@ impl Instances {
             renaming.apply_to_caller(envelope);
         }
         let end = self.end_of_joined(&target, envelope).or_else(|| self.end_of_pending(&target));
-        self.find_or_insert(&end.unwrap_or(target))
+        let end = end.unwrap_or(target);
+
+        // A hold lasts until the operator acts, so its records may be as old as those of a downtime.
+        if self.redirections.as_ref().is_some_and(|redirections| redirections.holds(end.function_type())) {
+            mark_record_queued(envelope);
+        }
+        self.find_or_insert(&end)
     }
 
     fn end_of_joined(&self, target: &Address, envelope: &mut Envelope) -> Option<Address> {
@@ -187,6 +196,15 @@ impl Instances {
         let pending = &self.redirections.as_ref()?.pending;
         let renaming = pending.iter().find(|renaming| renaming.new == *target.function_type())?;
         (!self.has_messages(target)).then(|| with_type(target, &renaming.old))
+    }
+}
+
+/// Only a record has headers, and either no caller or a waiting client.
+fn mark_record_queued(envelope: &mut Envelope) {
+    if envelope.caller.as_ref().is_none_or(|caller| *caller.function_type() == REPLY_TYPE)
+        && let Some(headers) = envelope.headers.as_mut().filter(|headers| !headers.is_queued())
+    {
+        Arc::make_mut(headers).mark_queued();
     }
 }
 

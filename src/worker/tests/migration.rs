@@ -514,7 +514,7 @@ fn stored_states_are_counted_by_id_across_pages_and_workers() {
     let mut after = None;
     let mut counts = BTreeMap::<String, u64>::new();
     loop {
-        let question = AdminRequest::StoredStates { after };
+        let question = AdminRequest::StoredStates { after, only: None };
         let worker = question.workers(Placement::new(3))[0].0;
         let Some(AdminReply::StoredStates { states, next }) = bench.ask_worker(worker, question) else {
             panic!()

@@ -40,19 +40,18 @@ fn dev_stops_at_a_breakpoint_and_follows_the_wiring() {
 }
 
 #[test]
-fn an_edit_that_orphans_a_field_is_a_warning_until_it_has_its_remedy() {
+fn dev_holds_a_class_with_a_renamed_field_until_the_field_has_its_stored_name() {
     let Some(mut user) = User::with_python() else { return };
     user.create("--app");
     user.start_serving();
-    let declarations = user.directory.join("data/declarations");
-    wait_until("the declarations are kept", WAIT_MAX, || declarations.exists());
-    let warnings = |user: &User| user.run("fogfun check 2>&1").unwrap().matches("warning: app.py:").count();
-    assert_eq!(warnings(&user), 0);
+    user.enter("app/hall/temperature 7.5");
+    user.expect("reading 1: 7.5");
+    assert!(!user.run("fogfun check 2>&1").unwrap().contains("warning"));
 
-    user.edit("app.py", "count: int", "total: int");
-    user.expect("warning: app.py:");
-    user.expect(SERVING);
-    assert_eq!(warnings(&user), 1);
+    user.run("sed -i 's/count: int/total: int/; s/self.count/self.total/g' app.py").unwrap();
+    user.expect("and save the file");
+    user.enter("app/hall/temperature 8.5");
+    assert!(user.run("fogfun check 2>&1").unwrap().contains("so app/room will wait"));
     let output = user.output();
     let reloads: Vec<_> = output.lines().filter(|line| line.ends_with("changed: reloading")).collect();
     assert_eq!(reloads, ["app.py changed: reloading"], "keeping the declarations is no edit");
@@ -61,6 +60,9 @@ fn an_edit_that_orphans_a_field_is_a_warning_until_it_has_its_remedy() {
                   kind: fogfun.state.v1/rename\nspec: {function: app/room, state: total, formerly: count}\n";
     user.save("other.yaml", rename);
     assert!(!user.run("fogfun check other.yaml 2>&1").unwrap().contains("warning"));
+
+    user.edit("app.py", "total: int = 0", "total: int = __import__('fogfun').Field(0, name='count')");
+    user.expect("reading 2: 8.5");
 }
 
 #[test]

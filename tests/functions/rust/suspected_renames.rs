@@ -5,6 +5,7 @@ use std::process::Command;
 use fogfun::Module;
 use fogfun::objects::edits::{Rename, compare};
 use fogfun::objects::prelude::*;
+use fogfun_core::admin::suspected_rename::RenamedPart;
 use serde_json::{Value, json};
 
 use super::edits::{DECLARE, declarations};
@@ -27,6 +28,24 @@ class Meter(Function, app=app):
     def hours(self, window): pass
 ";
 
+const HOUSE: &str = "from dataclasses import dataclass
+from typing import Annotated
+from fogfun import *
+app = App('home')
+@dataclass
+class Totals:
+    kwh: float = 0
+    peak: float = 1
+class House(Function, app=app, id='main'):
+    total: int = Field(0, publish='house/total')
+    days: list[Totals] = []
+    @on('leak/+')
+    def leak(self): pass
+";
+
+/// Replacements in a class's code, and the suspects that they must cause.
+type EditCase<'a> = (&'a [(&'a str, &'a str)], &'a str);
+
 /// Returns the declarations of a class with this type, these fields and these methods.
 macro_rules! class {
     ($function_type:literal { $($fields:tt)* } $($methods:tt)*) => {{
@@ -41,19 +60,44 @@ macro_rules! class {
 /// Lists the suspects as `old>new`.
 fn suspects(before: &str, now: &str, renames: &[Rename]) -> String {
     let suspects = compare(before, now, renames).unwrap().suspects;
-    let texts = suspects
-        .iter()
-        .map(|it| format!("{}>{}", it.name.as_ref().unwrap_or(&it.function_type), it.new_names.join(",")));
+    let texts = suspects.iter().map(|it| match &it.part {
+        Some(RenamedPart::Attribute { old, new }) => format!(".{old}>.{}", new.join(",")),
+        Some(RenamedPart::Id { old, new }) => format!("id {old}>{new}"),
+        None => format!("{}>{}", it.name.as_ref().unwrap_or(&it.function_type), it.new_names.join(",")),
+    });
     texts.collect::<Vec<_>>().join(" ")
+}
+
+/// Checks the suspects of each edit of `code`. Returns the declarations of `code`, and then of each edit.
+fn check_edits_in_python(code: &str, cases: &[EditCase<'_>]) -> Option<Vec<String>> {
+    let edit =
+        |edits: &[(&str, &str)]| edits.iter().fold(code.to_owned(), |code, it| code.replace(it.0, it.1));
+    let sources: Vec<_> =
+        [code.to_owned()].into_iter().chain(cases.iter().map(|case| edit(case.0))).collect();
+    let folder = scratch("suspects");
+    let mut command = Command::new(python()?);
+    command.args(["-B", "-c", DECLARE, &json!(sources).to_string()]).current_dir(folder.path());
+    let output =
+        command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let declared: Vec<String> = serde_json::from_slice(&output.stdout).unwrap();
+    for ((edits, expected), now) in cases.iter().zip(&declared[1..]) {
+        assert_eq!(suspects(&declared[0], now, &[]), *expected, "{edits:?}");
+    }
+    Some(declared)
 }
 
 #[test]
 fn in_python_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
-    let cases: &[(&[(&str, &str)], &str)] = &[
+    let cases: &[EditCase<'_>] = &[
         (&[("count:", "pulses:")], "count>pulses"),
         (&[("count: int", "pulses: float")], "count>pulses"),
         (&[("count: int = 0", "label: str = ''")], ""),
         (&[("total: int = Field(0", "label: str = Field(''")], "total>label"),
+        (&[("count: int = 0", "brightness: int = 80")], ""),
+        (&[("count: int = 0", "pulses: float = 0.0")], "count>pulses"),
+        (&[("total: int = Field(0", "energy: int = Field(80")], "total>energy"),
         (&[("total:", "extra: int = 0\n    energy:")], "total>energy"),
         (&[("count: int = 0", "pulses: int = Field(0, name='count')")], ""),
         (&[("count: int = 0", "pass")], ""),
@@ -85,30 +129,32 @@ fn in_python_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
         (&[("total: int = Field(0", "total: int = 0\n    energy: int = Field(0")], ""),
         (&[("    total:", "    pass\nclass Part(Function, app=app):\n    total:")], "total>total"),
     ];
-    let Some(python) = python() else { return };
-    let edit =
-        |edits: &[(&str, &str)]| edits.iter().fold(METER.to_owned(), |code, it| code.replace(it.0, it.1));
-    let sources: Vec<_> =
-        [METER.to_owned()].into_iter().chain(cases.iter().map(|case| edit(case.0))).collect();
-    let folder = scratch("suspects");
-    let mut command = Command::new(python);
-    command.args(["-B", "-c", DECLARE, &json!(sources).to_string()]).current_dir(folder.path());
-    let output =
-        command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/src/python")).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-
-    let declared: Vec<String> = serde_json::from_slice(&output.stdout).unwrap();
-    for ((edits, expected), now) in cases.iter().zip(&declared[1..]) {
-        assert_eq!(suspects(&declared[0], now, &[]), *expected, "{edits:?}");
-    }
+    let Some(declared) = check_edits_in_python(METER, cases) else { return };
 
     let compared = |case: usize| compare(&declared[0], &declared[case + 1], &[]).unwrap();
     let unfit = compared(3).suspects[0].text();
     assert!(unfit.contains("A new shape for a state") && !unfit.contains("name="), "{unfit}");
-    assert!(unfit.contains("`fogfun state delete home/meter total --all-ids`"), "{unfit}");
+    assert!(unfit.contains("`fogfun state release home/meter`"), "{unfit}");
     assert!(!compared(cases.len() - 2).warnings.concat().contains("no longer published"));
     let moved = &compared(cases.len() - 1).suspects[0];
     assert!(moved.holds("home/part") && moved.text().contains("move it back to Meter"), "{moved:?}");
+}
+
+#[test]
+fn in_python_an_attribute_and_a_fixed_id_are_suspected_like_a_field() {
+    let stateless = "    total: int = Field(0, publish='house/total')\n    days: list[Totals] = []\n";
+    let cases: &[EditCase<'_>] = &[
+        (&[("kwh: float = 0", "energy: float = 0.0")], ".kwh>.energy"),
+        (&[("kwh: float = 0", "energy: Annotated[float, Key('kwh')] = 0")], ""),
+        (&[("kwh: float = 0", "price: float = 0.3")], ""),
+        (&[("kwh: float = 0", "label: str = ''")], ""),
+        (&[("kwh: float = 0", "kwh: float = 0\n    energy: float = 0")], ""),
+        (&[("'main'", "'home'")], "id main>home"),
+        (&[("'main'", "'home'"), ("house/total", "{id}/total")], ""),
+        (&[("class House", "class Alarm")], "home/house>home/alarm"),
+        (&[("class House", "class Alarm"), (stateless, "")], ""),
+    ];
+    check_edits_in_python(HOUSE, cases);
 }
 
 #[test]

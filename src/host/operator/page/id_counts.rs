@@ -48,7 +48,7 @@ async fn count(shared: &PageState) -> IdCounts {
     let mut counts = IdCounts { classes, ..IdCounts::default() };
     let mut after = None;
     for _ in 0..REQUESTS_MAX {
-        let reply = shared.ask(AdminRequest::StoredStates { after }).await;
+        let reply = shared.ask(AdminRequest::StoredStates { after, only: None }).await;
         let Ok(AdminReply::StoredStates { states, next }) = reply else { break };
         for stored in states.into_iter().filter(|stored| stored.name.is_none()) {
             *counts.by_function.entry(stored.function_type).or_default() += stored.ids;

@@ -4,11 +4,11 @@ The node keeps the declarations that last ran, and compares the next ones with t
 
     version, name, place
     classes        by type: name, place, id, fields, windows, reducers, methods, topics
-      fields       by state: name, place, type, expires, topic, has_entity
+      fields       by state: name, place, type, expires, topic, has_entity, unique_ids
       windows      by state: whether they have `reduce`
       reducers     by state: a checksum of the code of `reduce`
       methods      by stored name: name, place, is_input, is_sent, timer_keys, parameters
-    dataclasses    by name and key: name, type, is_required
+    dataclasses    by name and key: name, type, is_required, default
     objects        by type, what the commands and the page need: see src/core/admin/objects.rs
     functions      the types that are not classes
 
@@ -18,9 +18,10 @@ A type is the `Shape` of its codec, in which a dataclass is only named.
 from __future__ import annotations
 
 import binascii
+import dataclasses
 import json
 from types import CodeType
-from typing import Any, Dict
+from typing import Any, Dict, Mapping
 
 from .._application.app import App, classes_of, function_outputs_of, settings_of
 from .._application.operator_call import callable_methods
@@ -28,6 +29,7 @@ from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.methods import Method
 from .._classes.readers import annotation_of
+from .._codecs.annotations import Attribute
 from .._codecs.codec import ANY, Codec, Shape
 from .._codecs.stored import StoredCodecs
 from .._questions.continuations import may_continue
@@ -87,6 +89,22 @@ def _field_for_operator(field: StoredField) -> Declared:
 
 def _has_entity(field: StoredField) -> bool:
     return bool(field.output and field.output.entities())
+
+
+def _unique_ids(field: StoredField) -> list[str]:
+    discoveries = (entity.get("discovery") for entity in (field.output.entities() if field.output else ()))
+    return [str(it["unique_id"]) for it in discoveries if isinstance(it, Mapping) and "unique_id" in it]
+
+
+def _default_of(cls: type, attribute: Attribute) -> str | None:
+    """Returns JSON. Only a built-in factory is called, because another one may return anything."""
+    field = next(it for it in dataclasses.fields(cls) if it.name == attribute.name)
+    factory: Any = field.default_factory
+    default = factory() if factory in (list, dict, set) else field.default
+    try:
+        return None if default is dataclasses.MISSING else json.dumps(attribute.codec.dump(default))
+    except TypeError:
+        return None
 
 
 def _codecs_of(method: Method) -> dict[str, Codec]:
@@ -160,6 +178,7 @@ class _Writer:
             "expires": field.spec.duration,
             "topic": field.output.to if field.output else None,
             "has_entity": _has_entity(field),
+            "unique_ids": _unique_ids(field),
         }
 
     def _of_method(self, attribute: str, method: Method, place: str) -> Declared:
@@ -203,8 +222,13 @@ class _Writer:
     def _of_dataclass(self, cls: type, attributes: Any) -> str:
         if id(attributes) not in self._names:
             name = self._names[id(attributes)] = f"{cls.__name__}#{len(self._names)}"
-            self.dataclasses[name] = {
-                key: {"name": it.name, "type": self._of_shape(it.codec.shape), "is_required": it.is_required}
-                for key, it in attributes.items()
-            }
+            self.dataclasses[name] = {key: self._of_attribute(cls, it) for key, it in attributes.items()}
         return self._names[id(attributes)]
+
+    def _of_attribute(self, cls: type, attribute: Attribute) -> Declared:
+        return {
+            "name": attribute.name,
+            "type": self._of_shape(attribute.codec.shape),
+            "is_required": attribute.is_required,
+            "default": _default_of(cls, attribute),
+        }
