@@ -6,18 +6,21 @@
 //! the key `error` says why a node would make a dead letter. `src/python/fogfun/testing/_pipe.py` is the
 //! other end.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use fogfun_core::connector::format::DecodeError;
+use fogfun_core::connector::format::{DecodeError, PayloadFormat};
+use fogfun_core::connector::id::{DeduplicationKey, IdMatch, SeenMessageIds};
 use fogfun_core::connector::{IngressTopic, MessageId, OutgoingValue};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use fogfun_module::Specification;
-use fogfun_mqtt::config::{Qos, Role, Subscription};
-use fogfun_mqtt::format::{explained, outbox_of, record_of};
+use fogfun_module::{DeclaredSettings, Specification, has_same_broker};
+use fogfun_mqtt::config::{Qos, Role, SessionConfig, Subscription};
+use fogfun_mqtt::format::{Undecoded, decode_for_entry, explained, outbox_of};
 use fogfun_mqtt::publish::ReceivedPublish;
+use fogfun_mqtt::routes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -27,9 +30,22 @@ type Answer = Result<Value, Box<dyn std::error::Error>>;
 #[serde(rename_all = "lowercase")]
 enum Request {
     /// Decodes a record as its ingress would. The answer has the resulting message's `typename` and `value`,
-    /// and for MQTT its `id`. For a method with `message_id`, it also has `messageId`.
+    /// and for MQTT its `id` and `messageId`. It is `null` if the entry ignores the record.
     Decode(InputRecord),
+    /// Remembers a `messageId`. The answer says why the record does not count, or is `null`.
+    Remember(RememberedId),
+    /// Encodes a result as its egress would. For MQTT, the answer has the record, and the `entries` that get
+    /// it.
     Judge(EgressResult),
+}
+
+#[derive(Deserialize)]
+struct RememberedId {
+    /// Several harnesses share this process.
+    harness: u64,
+    now_ms: u64,
+    ingress: String,
+    key: DeduplicationKey,
 }
 
 #[derive(Deserialize)]
@@ -55,9 +71,11 @@ struct EgressResult {
 
 /// Answers requests until the input ends.
 pub(super) fn serve_harness(module: &Specification) -> std::io::Result<()> {
+    let mut seen = BTreeMap::<u64, SeenMessageIds>::new();
     for line in std::io::stdin().lines() {
         let answer = match serde_json::from_slice(line?.as_bytes()) {
             Ok(Request::Decode(record)) => decode(module, record),
+            Ok(Request::Remember(id)) => remember(seen.entry(id.harness).or_default(), &id),
             Ok(Request::Judge(result)) => judge(module, &result),
             Err(error) => Err(error.into()),
         };
@@ -67,15 +85,19 @@ pub(super) fn serve_harness(module: &Specification) -> std::io::Result<()> {
     Ok(())
 }
 
+/// Returns the entries of `mqttTopics`, each with its ingress.
+fn mqtt_entries(
+    module: &Specification,
+) -> impl Iterator<Item = (&DeclaredSettings<SessionConfig>, &Subscription)> {
+    module.mqtt().flat_map(|session| session.subscriptions().iter().map(move |entry| (session, entry)))
+}
+
 fn decode(module: &Specification, record: InputRecord) -> Answer {
     let payload = bytes_of(&record.payload)?;
-    let subscriptions: Vec<_> = module.mqtt().flat_map(|session| session.subscriptions()).collect();
-    let Some(&subscription) = subscriptions.get(record.entry) else {
-        return decode_from_kafka(module, record.entry - subscriptions.len(), &record.topic, &payload);
+    let Some((ingress, entry)) = mqtt_entries(module).nth(record.entry) else {
+        let position = record.entry - mqtt_entries(module).count();
+        return decode_from_kafka(module, position, &record.topic, &payload);
     };
-    // The test harness ignores a `messageId` of module.yaml, so its records need none.
-    let message_id = if subscription.has_method_scope() { subscription.message_id.clone() } else { None };
-    let subscription = Subscription { message_id, ..subscription.clone() };
     let publish = ReceivedPublish {
         topic: record.topic.into(),
         payload,
@@ -88,25 +110,40 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
         subscription_ids: Vec::new(),
         had_by: Vec::new(),
     };
-    let decoded = record_of(&subscription, &publish).map_err(|error| refusal(&publish.topic, &error))?;
 
-    // Several harnesses share this process, so each of them remembers its own message ids.
+    let matching = routes::matching(ingress.subscriptions(), &publish.topic);
+    let position = matching.take_while(|other| !std::ptr::eq(*other, entry)).count();
+    let decoded = match decode_for_entry(entry, position, &publish, 0) {
+        Ok(decoded) => decoded,
+        Err(Undecoded::Ignored(_)) => return Ok(Value::Null),
+        Err(Undecoded::Invalid(error)) => return Err(refusal(&publish.topic, &error).into()),
+    };
+
     let mut answer = message(decoded.id.as_deref(), &decoded.value);
     if let Some(key) = decoded.repeat_key {
-        answer["messageId"] = json!({
-            "payload_hash": key.payload_hash,
-            "scope": String::from_utf8(key.scope)?,
-            "id": String::from_utf8(key.id)?,
-            "remembered": key.remembered,
-        });
+        answer["messageId"] = json!({"ingress": ingress.name.as_str(), "key": key});
     }
     Ok(answer)
+}
+
+fn remember(seen: &mut SeenMessageIds, RememberedId { now_ms, ingress, key, .. }: &RememberedId) -> Answer {
+    let had = format!("has had the message id `{}`", String::from_utf8_lossy(&key.id));
+    Ok(match seen.insert(*now_ms, ingress, key)? {
+        IdMatch::New => Value::Null,
+        IdMatch::Repeat => format!("{had} already").into(),
+        IdMatch::Reused => format!("{had} with another payload").into(),
+    })
 }
 
 fn decode_from_kafka(module: &Specification, position: usize, topic: &str, payload: &Bytes) -> Answer {
     let connectors = module.connectors();
     let source = connectors.iter().flat_map(|config| config.sources()).nth(position);
     let IngressTopic { format, value_type, .. } = source.ok_or("the module has no such topic")?;
+    // A test has no other way to send a tombstone.
+    if payload.is_empty() && matches!(format, PayloadFormat::Number | PayloadFormat::Json) {
+        return Ok(Value::Null);
+    }
+
     let refuse = |error| refusal(topic, &error);
     let corrected = format.check(payload, value_type.map(|name| name.as_str())).map_err(refuse)?;
     let value = format.decode(corrected.as_ref().unwrap_or(payload), value_type.cloned()).map_err(refuse)?;
@@ -133,13 +170,25 @@ fn judge(module: &Specification, result: &EgressResult) -> Answer {
     let mut value = TypedValue::new(result.typename.as_str(), Vec::new());
     value.value = result.value.as_deref().map(bytes_of).transpose()?.map(Into::into);
     let session = module.mqtt().find(|session| session.name.as_str() == result.egress);
-    if let Some(Role::Egress(egress)) = session.map(|session| &session.role) {
-        outbox_of(egress, Some(&caller), &value, MessageId::NONE)?;
-    } else if let Some(egress) = module.connectors().iter().find(|it| it.name().as_str() == result.egress) {
+    if let Some(session) = session
+        && let Role::Egress(egress) = &session.role
+    {
+        let record = outbox_of(egress, Some(&caller), &value, MessageId::NONE)?;
+        let receivers = mqtt_entries(module).enumerate().filter(|(_, (ingress, entry))| {
+            has_same_broker(ingress, session) && entry.pattern.matches(&record.topic)
+        });
+        return Ok(json!({
+            "topic": record.topic.as_str(),
+            "payload": BASE64_STANDARD.encode(&*record.payload),
+            "properties": record.properties,
+            "entries": receivers.map(|(index, _)| index).collect::<Vec<_>>(),
+        }));
+    }
+    if let Some(egress) = module.connectors().iter().find(|it| it.name().as_str() == result.egress) {
         let envelope = Envelope { caller: Some(caller), value, headers: None };
         egress.show(&OutgoingValue { envelope: &envelope, message_id: MessageId::NONE, has_room: true })?;
     }
-    Ok(json!({}))
+    Ok(Value::Null)
 }
 
 fn bytes_of(base64: &str) -> Result<Bytes, String> {

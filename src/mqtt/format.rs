@@ -13,7 +13,7 @@ mod record_json;
 
 pub use fogfun_core::value::topic_records::KAFKA_PRODUCER_RECORD;
 pub(super) use inbound::id_of;
-pub use inbound::{explained, record_of};
+pub use inbound::{Undecoded, decode_for_entry, explained, record_of};
 pub(super) use outbound::outbox;
 pub use outbound::{EncodeError, outbox_of};
 

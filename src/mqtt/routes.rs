@@ -98,7 +98,7 @@ impl<'a> ReceivedCopy<'a> {
 /// Returns the ingress's topics that get a record published on `name`. A record does not show whether it was
 /// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that filter
 /// get it; otherwise only unshared ones do.
-pub(crate) fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Iterator<Item = &'a Subscription> {
+pub fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Iterator<Item = &'a Subscription> {
     let mut first: Option<&TopicPattern> = None;
     topics.iter().filter(move |topic| topic.pattern.matches(name)).filter(move |topic| match first {
         Some(first) if first.is_shared() => topic.pattern.filter == first.filter,

@@ -5,7 +5,6 @@
 
 mod effects;
 mod inputs;
-mod repeats;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,6 +15,7 @@ use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::id::SeenMessageIds;
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemoryState};
@@ -33,7 +33,6 @@ use jiff::Timestamp;
 use smol_str::SmolStr;
 
 pub use self::effects::{Effects, Sent};
-use self::repeats::SeenMessageIds;
 use crate::Result;
 use crate::call::Call;
 use crate::deliveries::Delivery;
@@ -129,7 +128,7 @@ impl Harness {
         Ok(self)
     }
 
-    /// Publishes a record. A method with `message_id` gets no record with a known id.
+    /// Publishes a record. A topic with a message id drops a record whose id is known.
     ///
     /// # Errors
     /// If no method takes the topic, the payload does not fit, a method fails, or ten records in a row reuse
@@ -417,8 +416,7 @@ impl Harness {
             let record = outbox_of(config, Some(sender), &value, MessageId::NONE)
                 .map_err(|error| error.to_string())?;
             self.effects.published.push(Sent::new(&record.topic, &record.payload));
-            let broker = Some(session.broker_name());
-            let routed = inputs::record(&self.application, broker, &record.topic, &record.payload)?;
+            let routed = inputs::record(&self.application, Some(session), &record.topic, &record.payload)?;
             self.messages.extend(inputs::without_repeats(routed, self.now_ms, &mut self.seen)?);
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
             let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };

@@ -200,6 +200,9 @@ pub enum DecodeError {
     MessageIdMissing { pointer: String },
     #[error("the value at the JSON pointer `{pointer}` is not a string, bool or 64-bit integer")]
     PointerNotId { pointer: String },
+    /// StateFun's SDKs refuse an empty id.
+    #[error("the record's id is empty")]
+    EmptyId,
     #[error("there is no user property `{name}`")]
     PropertyMissing { name: String },
     /// The topic pattern does not contain the capture. Loading module.yaml rejects this, so only a hand-built
@@ -219,6 +222,7 @@ impl DecodeError {
             Self::PointerMissing { .. }
             | Self::MessageIdMissing { .. }
             | Self::PointerNotId { .. }
+            | Self::EmptyId
             | Self::PropertyMissing { .. }
             | Self::CaptureMissing { .. } => DeadLetterKind::Id,
         }

@@ -5,9 +5,12 @@
 
 mod entry;
 mod recent;
+mod seen;
 
 pub use entry::{IdEntry, IdMatch, RecordHashes};
 pub use recent::{ArchiveChange, BATCH_ENTRIES, REUSES_ALARMING, RecentIds};
+pub use seen::SeenMessageIds;
+use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -56,7 +59,7 @@ pub enum IdScope {
 }
 
 /// The id by which a repeat of a record is recognised.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub struct DeduplicationKey {
     /// The id is unique within this scope.
     pub scope: Vec<u8>,

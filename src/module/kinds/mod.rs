@@ -53,6 +53,7 @@ mod transport;
 pub(super) use app::merge_wiring;
 pub use app::{PythonApp, REVIEW_MARK, UserDocumentFacts};
 use endpoint::EndpointVersion;
+pub use mqtt_broker::has_same_broker;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use program::EACH_CORE;
 pub use result_sources::without_sources;

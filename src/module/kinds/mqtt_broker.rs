@@ -6,9 +6,12 @@
 
 use std::sync::Arc;
 
+use fogfun_mqtt::config::SessionConfig;
+
 use super::{Specification, mqtt, mqtt_one_session, twice};
 use crate::error::{ErrorCollector, Span};
 use crate::fields::{self, MappingReader};
+use crate::settings::DeclaredSettings;
 use crate::suggest;
 use crate::yaml::{MappingEntry, Value, Yaml};
 
@@ -146,3 +149,12 @@ pub(super) const KEYS: [&str; 8] = [
     "clientKeyFile",
     "alpn",
 ];
+
+/// Whether the subscriptions of one session get what the other publishes. In a test, brokers with different
+/// names may have one address.
+pub fn has_same_broker(
+    one: &DeclaredSettings<SessionConfig>,
+    other: &DeclaredSettings<SessionConfig>,
+) -> bool {
+    one.broker_name() == other.broker_name() && one.broker.place() == other.broker.place()
+}

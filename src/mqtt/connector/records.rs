@@ -14,12 +14,11 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, OF_SITE};
 use fogfun_core::value::payload::Payload;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::post::SessionMessage;
 use crate::client::session::RefusalScope;
-use crate::config::{PayloadFormat, Qos, SessionConfig, Subscription};
-use crate::format::{explained, record_of};
+use crate::config::{Qos, SessionConfig, Subscription};
+use crate::format::{Undecoded, decode_for_entry, explained};
 use crate::listener::record::Record;
 use crate::publish::{OutboxRecord, ReceivedPublish};
 use crate::record::MqttRecord;
@@ -161,41 +160,16 @@ fn decode_each(
     }
 }
 
-/// Decodes a record for one topic of an ingress. `position` counts the earlier topics that match it too.
 fn decode<'a>(
     subscription: &'a Subscription,
     position: usize,
     publish: &ReceivedPublish,
     unconfirmed: u16,
 ) -> Decoding<'a> {
-    if publish.retain && !subscription.takes_retained_record(&publish.had_by) {
-        return Err(UndecodableReason::Ignored(Counter::RecordsRetainedIgnored));
-    }
-    // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
-    // RETAIN flag cannot identify it, because brokers forward it to subscribers without that flag.
-    if publish.payload.is_empty()
-        && matches!(subscription.format, PayloadFormat::Number | PayloadFormat::Json)
-    {
-        return Err(UndecodableReason::Ignored(Counter::RecordsEmpty));
-    }
-    let mut record =
-        record_of(subscription, publish).map_err(|error| invalid(error.kind(), &explained(&error)))?;
-    if let Some(key) = &mut record.repeat_key {
-        if subscription.has_method_scope() {
-            // All the records that the broker may resend can be for this one object.
-            key.remembered = key.remembered.max(unconfirmed);
-        } else if position > 0 {
-            // Deduplicate separately for each matching subscription. Otherwise the record would count as a
-            // duplicate of its own copy for an earlier one. The scope of a method is separate already.
-            let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
-            key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
-        }
-    }
-    // StateFun's SDKs refuse an empty id.
-    if !record.targets.is_empty() && record.id.as_deref() == Some("") {
-        return Err(invalid(DeadLetterKind::Id, "the record's id is empty"));
-    }
-    Ok(record)
+    decode_for_entry(subscription, position, publish, unconfirmed).map_err(|undecoded| match undecoded {
+        Undecoded::Ignored(counter) => UndecodableReason::Ignored(counter),
+        Undecoded::Invalid(error) => invalid(error.kind(), &explained(&error)),
+    })
 }
 
 fn invalid(kind: DeadLetterKind, text: &str) -> UndecodableReason {

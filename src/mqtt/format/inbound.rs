@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fogfun_core::admin::Counter;
 use fogfun_core::connector::DecodedRecord;
 use fogfun_core::connector::format::{DecodeError, RECORD_TYPENAME};
 use fogfun_core::connector::id::{IdReader, RecordFields};
@@ -12,8 +13,54 @@ use smol_str::{SmolStr, SmolStrBuilder};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record_json::described;
-use crate::config::{IdSource, Qos, Subscription};
+use crate::config::{IdSource, PayloadFormat, Qos, Subscription};
 use crate::publish::ReceivedPublish;
+
+/// Why a PUBLISH reaches no function.
+pub enum Undecoded {
+    /// The entry's settings say to ignore it. It is counted under this name.
+    Ignored(Counter),
+    /// It becomes a dead letter.
+    Invalid(DecodeError),
+}
+
+/// Decodes a PUBLISH for one entry of an ingress, unless that entry ignores it. `position` counts the earlier
+/// entries that match it too. `unconfirmed` says how many of its newest records the broker may still resend.
+#[inline]
+pub fn decode_for_entry<'a>(
+    subscription: &'a Subscription,
+    position: usize,
+    publish: &ReceivedPublish,
+    unconfirmed: u16,
+) -> Result<DecodedRecord<'a>, Undecoded> {
+    if publish.retain && !subscription.takes_retained_record(&publish.had_by) {
+        return Err(Undecoded::Ignored(Counter::RecordsRetainedIgnored));
+    }
+    // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
+    // RETAIN flag cannot identify it, because brokers forward it to subscribers without that flag.
+    if publish.payload.is_empty()
+        && matches!(subscription.format, PayloadFormat::Number | PayloadFormat::Json)
+    {
+        return Err(Undecoded::Ignored(Counter::RecordsEmpty));
+    }
+
+    let mut record = record_of(subscription, publish).map_err(Undecoded::Invalid)?;
+    if let Some(key) = &mut record.repeat_key {
+        if subscription.has_method_scope() {
+            // All the records that the broker may resend can be for this one object.
+            key.remembered = key.remembered.max(unconfirmed);
+        } else if position > 0 {
+            // Deduplicate separately for each matching subscription. Otherwise the record would count as a
+            // duplicate of its own copy for an earlier one. The scope of a method is separate already.
+            let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
+            key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
+        }
+    }
+    if !record.targets.is_empty() && record.id.as_deref() == Some("") {
+        return Err(Undecoded::Invalid(DecodeError::EmptyId));
+    }
+    Ok(record)
+}
 
 /// Decodes a PUBLISH that matched `subscription`. On an error the PUBLISH becomes a dead letter.
 pub fn record_of<'a>(

@@ -1,17 +1,17 @@
 //! Makes the messages that a node would make of a record, a request or a tick.
 
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::connector::id::DeduplicationKey;
+use fogfun_core::connector::id::{DeduplicationKey, IdMatch, IdSource, SeenMessageIds};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::message::{METHOD, Message};
 use fogfun_core::{Address, Headers, Tick, TypeName};
-use fogfun_module::Application;
-use fogfun_mqtt::config::Qos;
-use fogfun_mqtt::format::{explained, record_of};
+use fogfun_module::{Application, DeclaredSettings, has_same_broker};
+use fogfun_mqtt::config::{Qos, SessionConfig, Subscription};
+use fogfun_mqtt::format::{Undecoded, decode_for_entry, explained};
 use fogfun_mqtt::publish::ReceivedPublish;
+use fogfun_mqtt::routes;
 use fogfun_schedule::SchedulesConfig;
 
-use super::repeats::SeenMessageIds;
 use crate::Result;
 use crate::call;
 use crate::encoding::json_value;
@@ -21,16 +21,16 @@ const TEST: TypeName = TypeName::from_static("test/harness");
 
 /// The messages of a record for one entry of an ingress.
 pub(super) struct RoutedRecord {
+    ingress: TypeName,
     messages: Vec<Message>,
-    /// The record's message id, if the entry is that of a method with `message_id`.
     repeat_key: Option<DeduplicationKey>,
 }
 
-/// Routes an MQTT record on `topic` for each entry that has targets. With `broker`, only the ingresses at
-/// that broker get the record; `Some(None)` means the broker without a name.
+/// Routes an MQTT record on `topic` for each entry that has targets. A result of the session `egress` reaches
+/// only the ingresses at its broker.
 pub(super) fn record(
     application: &Application,
-    broker: Option<Option<&str>>,
+    egress: Option<&DeclaredSettings<SessionConfig>>,
     topic: &str,
     payload: &[u8],
 ) -> Result<Vec<RoutedRecord>> {
@@ -46,28 +46,45 @@ pub(super) fn record(
         subscription_ids: Vec::new(),
         had_by: Vec::new(),
     };
-    let sessions =
-        application.mqtt().filter(|session| broker.is_none_or(|name| session.broker_name() == name));
-    let subscriptions = sessions.flat_map(|session| session.subscriptions());
+
     let mut routed = Vec::new();
-    for subscription in subscriptions.filter(|subscription| subscription.pattern.matches(topic)) {
-        let record = record_of(subscription, &publish)
-            .map_err(|error| format!("the record on `{topic}`: {}", explained(&error)))?;
-        let mut messages = Vec::new();
-        for target in record.targets {
-            let target = Address::new(target.clone(), record.id.as_deref().unwrap_or_default())?;
-            messages.push(Message {
-                target,
-                caller: None,
-                argument: record.value.clone(),
-                headers: record.headers.clone(),
-            });
-        }
-        if !messages.is_empty() {
-            let repeat_key = if subscription.has_method_scope() { record.repeat_key } else { None };
-            routed.push(RoutedRecord { messages, repeat_key });
+    for session in application.mqtt().filter(|session| egress.is_none_or(|it| has_same_broker(session, it))) {
+        let matching = routes::matching(session.subscriptions(), topic).enumerate();
+        for (position, entry) in matching.filter(|(_, entry)| !entry.targets.is_empty()) {
+            routed.push(route(&session.name, entry, position, &publish)?);
         }
     }
+    Ok(routed)
+}
+
+fn route(
+    ingress: &TypeName,
+    entry: &Subscription,
+    position: usize,
+    publish: &ReceivedPublish,
+) -> Result<RoutedRecord> {
+    // A test cannot give a record properties, so it needs no message id in one.
+    let mut entry = entry.clone();
+    entry.message_id.take_if(|id| matches!(id.source, IdSource::Property(_)));
+
+    let mut routed = RoutedRecord { ingress: ingress.clone(), messages: Vec::new(), repeat_key: None };
+    let record = match decode_for_entry(&entry, position, publish, 0) {
+        Ok(record) => record,
+        Err(Undecoded::Ignored(_)) => return Ok(routed),
+        Err(Undecoded::Invalid(error)) => {
+            return Err(format!("the record on `{}`: {}", publish.topic, explained(&error)).into());
+        }
+    };
+
+    for target in record.targets {
+        routed.messages.push(Message {
+            target: Address::new(target.clone(), record.id.as_deref().unwrap_or_default())?,
+            caller: None,
+            argument: record.value.clone(),
+            headers: record.headers.clone(),
+        });
+    }
+    routed.repeat_key = record.repeat_key;
     Ok(routed)
 }
 
@@ -80,7 +97,7 @@ pub(super) fn without_repeats(
     let mut messages = Vec::new();
     for record in routed {
         let is_new = match &record.repeat_key {
-            Some(key) => seen.insert(now_ms, key)?,
+            Some(key) => seen.insert(now_ms, record.ingress.as_str(), key)? == IdMatch::New,
             None => true,
         };
         if is_new {

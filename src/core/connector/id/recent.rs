@@ -1,5 +1,5 @@
-//! Decides which message ids a scope keeps. The worker stores this list, and the test harness holds it in
-//! memory. `src/python/fogfun/testing/_repeats.py` follows the same rules.
+//! Decides which message ids a scope keeps. The worker stores this list, and the test harnesses hold it
+//! in memory.
 //!
 //! A scope keeps its last `remembered` ids. But a device that reconnects may send its whole queue at once,
 //! and send all of it again if the acknowledgements are lost. So a scope forgets no id during a *burst*. It

@@ -8,7 +8,7 @@ import os
 import re
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
-from typing import Any, Dict, Iterator, List, Optional, Sequence, Set, Tuple, Type, Union
+from typing import Any, Callable, Dict, Iterable, Iterator, List, Optional, Sequence, Set, Tuple, Type, Union
 from urllib.parse import unquote
 
 from statefun import Message, StatefulFunctions
@@ -41,13 +41,12 @@ from ._asked import answer_question, take_question, with_whole_ticket
 from ._clock import Address, Clock
 from ._effects import Effects, extend
 from ._module import Module, in_zone_of
-from ._repeats import SeenMessageIds
-from ._routing import Incoming, Published, published, route
+from ._routing import Incoming, Published, RoutedRecord, entries_for, published, returning, route
 from ._timetable import Due, Timetable, time_text
 
 # How often messages may cause further messages while no time passes.
 _HOPS_MAX = 10_000
-_ENDLESS = f"the functions keep sending each other messages: {_HOPS_MAX} in a row"
+_ENDLESS = f"the functions keep sending each other messages or results: {_HOPS_MAX} in a row"
 
 
 class Harness:
@@ -71,6 +70,7 @@ class Harness:
         start: Optional[datetime] = None,
     ) -> None:
         self._path = module
+        self._remember_id: Optional[Callable[[int, Any], Optional[str]]] = None
         self._load_module(functions)
         self._start_ms = self._milliseconds(start or datetime.now().astimezone())
         self._has_started = False
@@ -82,9 +82,10 @@ class Harness:
         # For the waiting message of each rejected continuation, the error that it raises instead of running.
         self._rejections: Dict[Message, Exception] = {}
         self._clock = Clock()
-        self._seen = SeenMessageIds()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
+        # The results that the module's own topics get, each with its sender's function.
+        self._returning: List[Tuple[Any, str]] = []
         # Only these addresses can have a closed window in `_waiting`.
         self._with_windows: Set[Address] = set()
         self._delivery_numbers = itertools.count(1)
@@ -137,22 +138,41 @@ class Harness:
         A text or bytes are the payload as they are, and any other value is sent as JSON. `key` is for Kafka.
         `broker` is the name of the broker from which the record comes, if that has one.
 
-        Only this method decodes payloads by an ingress's `format`. It drops repeats by a method's
-        `message_id`, and lists them in `skipped`. It does the same with a reused id, but raises an error at
-        the tenth in a row.
+        Only this method decodes payloads by an ingress's `format`. It drops repeats by their message id, and
+        lists them in `skipped`. It does the same with a reused id, but raises an error at the tenth in a row.
         """
         if not self._module:
             raise ValueError("without module.yaml the harness knows no topic: pass `module=`, or use `send`")
         record = Incoming(topic, payload, key, retained, self._is_catching_up, properties)
+        routed = route(self._module, record, entries_for(self._module, topic, broker))
+        return self._with_consequences(self._receive(record, routed, time))
+
+    def _receive(self, record: Incoming, routed: Iterable[RoutedRecord], time: Optional[datetime]) -> Effects:
         total = Effects()
-        for function, id, captures, method, value, message_id in route(self._module, record, broker):
-            if message_id and (reason := self._seen.insert(self._unix_ms(), message_id)):
-                total.skipped.append(f"{topic}: {function} {reason}")
+        for targets, captures, method, value, message_id in routed:
+            if message_id and (reason := self._why_repeated(message_id)):
+                total.skipped += [f"{record.topic}: {function} {reason}" for function, _ in targets]
                 continue
             headers = encode_headers([("method", method)] if method else [])
-            headers += self._headers(topic, captures, time, retained, properties)
-            extend(total, self._call(LazyMessage(function, id, value), None, headers))
-        return self._with_consequences(total)
+            headers += self._headers(record.topic, captures, time, record.retained, record.properties)
+            for function, id in targets:
+                extend(total, self._call(LazyMessage(function, id, value), None, headers))
+        return total
+
+    def _why_repeated(self, message_id: Any) -> Optional[str]:
+        assert self._module
+        self._remember_id = self._remember_id or self._module.new_memory_of_ids()
+        return self._remember_id(self._unix_ms(), message_id)
+
+    def _receive_result(self, result: Any, sender: str) -> Effects:
+        """Passes a result to those subscribers that this program serves."""
+        assert self._module
+        record = returning(result)
+        routed = [
+            it._replace(targets=[target for target in it.targets if self._is_here(target[0], sender)])
+            for it in route(self._module, record, result["entries"])
+        ]
+        return self._receive(record, routed, None)
 
     def call(self, function: Union[str, Type[Function]], id: str, method: str, /, *args: Any, **kwargs: Any) -> Effects:
         """Calls a method of a class by its name, as a message does, and delivers the messages that follow."""
@@ -308,11 +328,11 @@ class Harness:
     def deliver(self) -> Effects:
         """Delivers the messages that functions have sent each other, and those that follow from them.
 
-        Returns what the functions have sent meanwhile.
+        That includes the results that the application's own topics get. Returns what the functions have sent meanwhile.
         """
         total = Effects()
         for _ in range(_HOPS_MAX):
-            if not self._waiting:
+            if not self._waiting and not self._returning:
                 return total
             self._deliver_round(total)
         raise RuntimeError(_ENDLESS)
@@ -320,6 +340,8 @@ class Harness:
     def _deliver_round(self, total: Effects) -> None:
         for _ in range(len(self._waiting)):
             extend(total, self._pass_on(*self._waiting.pop(0)))
+        for _ in range(len(self._returning)):
+            extend(total, self._receive_result(*self._returning.pop(0)))
 
     def advance(self, time: Union[timedelta, float, datetime], *, schedules: bool = False) -> Effects:
         """Lets time pass: messages are delivered, timers fire in order, and states expire.
@@ -551,7 +573,9 @@ class Harness:
                 take_question(self._clock, self._module, address, sent)
                 effects.asked.append(self._published(address, sent))
             elif sent.argument.typename != ANNOUNCE:
-                _rules.check_published(address, sent, self._module)
+                record = _rules.check_published(address, sent, self._module)
+                if record and record["entries"]:
+                    self._returning.append((record, address[0]))
                 effects.egress.append((f"{sent.egress_namespace}/{sent.egress_type}", _published(sent.argument)))
                 effects.published.append(self._published(address, sent))
         effects.skipped = self._skipped[:]

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 import inspect
+import itertools
 import os
 import re
 import sys
 import warnings
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, Callable, cast
 
 from statefun import StatefulFunctions
 
@@ -21,9 +22,9 @@ from .._serving.batch import bound_functions
 from .._values.typed import Value
 from .._values.zones import Zone, in_zone
 from ._pipe import shared_pipe
-from ._repeats import MessageId
 
 _SHOWN_CHARACTERS_MAX = 300
+_HARNESS_NUMBERS = itertools.count()
 
 
 class Module:
@@ -99,23 +100,40 @@ class Module:
 
     def decode(
         self, entry: int, record: dict[str, Any], payload: bytes
-    ) -> tuple[str | None, Value, MessageId | None]:
+    ) -> tuple[str | None, Value, Any] | None:
         """Returns the id, the value and the message id that an entry of `topics` makes of a record.
 
-        Kafka's record has no id, and only that for a method with `message_id` has a message id.
+        Kafka's record has no id. Returns `None` if the entry ignores the record.
         """
         request = {**record, "entry": entry, "payload": base64.b64encode(payload).decode()}
         answer = self._pipe.ask({"decode": request})
+        if answer is None:
+            return None
         value = Value(answer["typename"], True, base64.b64decode(answer["value"]))
-        message_id = MessageId(**answer["messageId"]) if "messageId" in answer else None
-        return answer["id"], value, message_id
+        return answer["id"], value, answer.get("messageId")
 
-    def judge(self, sender: tuple[str, str], egress: str, typed: Any, topic: str = "") -> None:
-        """Raises `ValueError`, which names `topic`, if the egress would make a dead letter of this value."""
+    def new_memory_of_ids(self) -> Callable[[int, Any], str | None]:
+        """Returns a function that remembers a message id at a time, and says why its record does not count.
+
+        It raises `ValueError` where a node would raise an alarm. It keeps its process through a `reload`.
+        """
+        harness = next(_HARNESS_NUMBERS)
+
+        def remember(now_ms: int, message_id: Any) -> str | None:
+            request = {"harness": harness, "now_ms": now_ms, **message_id}
+            return cast("str | None", self._pipe.ask({"remember": request}))
+
+        return remember
+
+    def judge(self, sender: tuple[str, str], egress: str, typed: Any, topic: str = "") -> Any:
+        """Returns the record of an MQTT egress, with the `entries` of `topics` that get it.
+
+        Raises `ValueError`, which names `topic`, if the egress would make a dead letter of this value.
+        """
         value = base64.b64encode(typed.value).decode() if typed.has_value else None
         sent = {"function": sender[0], "id": sender[1], "typename": typed.typename, "value": value}
         try:
-            self._pipe.ask({"judge": {"egress": egress, **sent}})
+            return self._pipe.ask({"judge": {"egress": egress, **sent}})
         except ValueError as error:
             to = f" to `{topic[:_SHOWN_CHARACTERS_MAX]}`" if topic else ""
             refusal = f"the egress `{egress}` cannot send the value{to}: {error}"
@@ -123,6 +141,7 @@ class Module:
             if egress not in self.http_egresses or not _has_inner_dot_segment(sender[1]):
                 raise ValueError(refusal) from None
             warnings.warn(refusal, stacklevel=2)
+            return None
 
     def captures(self, function: str, topic: str) -> dict[str, str]:
         patterns = [known["topic"] for known in self.topics if function in known["targets"]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from datetime import datetime
 from functools import cached_property
@@ -11,7 +12,6 @@ from .._classes.deliveries import Delivery
 from .._classes.topics import match_topic
 from .._values.plain import message_json, to_plain
 from ._module import Module
-from ._repeats import MessageId
 
 
 class Published(Tuple[str, Any]):
@@ -40,12 +40,11 @@ class Published(Tuple[str, Any]):
 
 
 class RoutedRecord(NamedTuple):
-    function: str
-    id: str
+    targets: list[tuple[str, str]]
     captures: dict[str, str]
     method: str | None
     value: Any
-    message_id: MessageId | None
+    message_id: Any
 
 
 def published(
@@ -90,29 +89,39 @@ class Incoming(NamedTuple):
     properties: Sequence[tuple[str, str]]
 
 
-def route(module: Module, record: Incoming, broker: str | None = None) -> Iterator[RoutedRecord]:
-    """Raises `ValueError` if no ingress has the topic, or if the ingress would make a dead letter."""
-    found = enumerate(match_topic(entry["topic"], record.topic) for entry in module.topics)
-    matching = {position: captures for position, captures in found if captures is not None}
+def entries_for(module: Module, topic: str, broker: str | None) -> list[int]:
+    """Returns the positions of the module's topics that get a test's record. There must be one."""
+    matching = [at for at, entry in enumerate(module.topics) if match_topic(entry["topic"], topic) is not None]
     if not matching:
         filters = [entry["topic"] for entry in module.topics]
-        raise ValueError(f"no ingress subscribes to `{record.topic}`; the application has {filters}")
+        raise ValueError(f"no ingress subscribes to `{topic}`; the application has {filters}")
     brokers = [module.topics[position].get("broker") for position in matching]
     if broker not in brokers:
-        raise ValueError(f"`{record.topic}` comes from another broker: pass `broker={brokers[0]!r}`")
+        raise ValueError(f"`{topic}` comes from another broker: pass `broker={brokers[0]!r}`")
+    return [position for position, its_broker in zip(matching, brokers) if its_broker == broker]
+
+
+def returning(result: Any) -> Incoming:
+    """Returns a result, as `Module.judge` describes it, as the record that a subscriber gets."""
+    payload = base64.b64decode(result["payload"])
+    return Incoming(result["topic"], payload, None, retained=False, queued=False, properties=result["properties"])
+
+
+def route(module: Module, record: Incoming, entries: list[int]) -> Iterator[RoutedRecord]:
+    """Raises `ValueError` if the ingress would make a dead letter."""
     payload = _to_bytes(record.payload)
     properties = [(name, _to_bytes(text).decode(errors="replace")) for name, text in record.properties]
     envelope = {"topic": record.topic, "retained": bool(record.retained), "queued": record.queued}
-    for position, captures in matching.items():
+    for position in entries:
+        decoded = module.decode(position, {**envelope, "properties": properties}, payload)
+        if decoded is None:
+            continue
+
+        id, value, message_id = decoded
         entry = module.topics[position]
-        if entry.get("broker") != broker or (record.retained and not entry.get("retained", True)):
-            continue
-        if not payload and entry["format"] in ("number", "json"):
-            continue
-        id, value, message_id = module.decode(position, {**envelope, "properties": properties}, payload)
-        for function in entry["targets"]:
-            target_id = _key(record) if id is None else id
-            yield RoutedRecord(function, target_id, captures, entry.get("method"), value, message_id)
+        captures = match_topic(entry["topic"], record.topic) or {}
+        targets = [(function, _key(record) if id is None else id) for function in entry["targets"]]
+        yield RoutedRecord(targets, captures, entry.get("method"), value, message_id)
 
 
 def _key(record: Incoming) -> str:

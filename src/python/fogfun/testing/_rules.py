@@ -107,15 +107,15 @@ def _total_bytes(states: dict[str, Any]) -> int:
     return sum(len(typed.typename.encode()) + len(typed.value) for typed in states.values())
 
 
-def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -> None:
-    """Checks what makes an egress turn one record into a dead letter."""
+def check_published(sender: tuple[str, str], sent: Any, module: Module | None) -> Any:
+    """Checks what makes an egress turn one record into a dead letter. Returns what `Module.judge` does."""
     name, typed = f"{sent.egress_namespace}/{sent.egress_type}", sent.argument
-    if module:
-        if typed.typename == REQUEST and name not in module.http_egresses:
-            raise ValueError("only an HTTP egress has named placeholders: send the plain value")
-        module.judge(sender, name, typed, _named_topic(typed) or default_topic(module, sender, name))
-    else:
+    if not module:
         _check_topic(_named_topic(typed))
+        return None
+    if typed.typename == REQUEST and name not in module.http_egresses:
+        raise ValueError("only an HTTP egress has named placeholders: send the plain value")
+    return module.judge(sender, name, typed, _named_topic(typed) or default_topic(module, sender, name))
 
 
 def _named_topic(typed: Any) -> str:

@@ -1,15 +1,12 @@
-//! Recognises the repeats of a record for the methods with `message_id`, as a node does.
+//! Recognises the repeats of a record for the test harnesses, which keep in memory what a worker stores.
 
 use std::collections::BTreeMap;
 
-use fogfun_core::connector::id::{
-    ArchiveChange, DeduplicationKey, IdEntry, IdMatch, RecentIds, RecordHashes,
-};
+use super::{ArchiveChange, DeduplicationKey, IdEntry, IdMatch, RecentIds, RecordHashes};
 
-use crate::Result;
-
+/// The message ids by ingress and scope.
 #[derive(Default)]
-pub(super) struct SeenMessageIds(BTreeMap<Vec<u8>, ScopeIds>);
+pub struct SeenMessageIds(BTreeMap<(String, Vec<u8>), ScopeIds>);
 
 #[derive(Default)]
 struct ScopeIds {
@@ -19,12 +16,12 @@ struct ScopeIds {
 }
 
 impl SeenMessageIds {
-    /// Remembers a record, and returns whether its message id is new.
+    /// Remembers a record, and returns how it compares with the earlier ones.
     ///
     /// # Errors
     /// If a node would raise an alarm, because many records in a row have reused an id.
-    pub(super) fn insert(&mut self, now_ms: u64, key: &DeduplicationKey) -> Result<bool> {
-        let ScopeIds { list, archive } = self.0.entry(key.scope.clone()).or_default();
+    pub fn insert(&mut self, now_ms: u64, ingress: &str, key: &DeduplicationKey) -> Result<IdMatch, String> {
+        let ScopeIds { list, archive } = self.0.entry((ingress.to_owned(), key.scope.clone())).or_default();
         let record = RecordHashes::new(key);
         let archived = archive.get(&record.entry().first_byte()).into_iter().flatten().copied();
         let found = list.search(record).max(record.search(archived));
@@ -41,11 +38,11 @@ impl SeenMessageIds {
 
         if found == IdMatch::Reused {
             if list.is_next_reuse_alarming() {
-                return Err(format!("{}: give each record an id of its own", key.reuse_reason()).into());
+                return Err(format!("{}: give each record an id of its own", key.reuse_reason()));
             }
             // The harness keeps no dead letters, so any number serves.
             list.count_reuse(0);
         }
-        Ok(found == IdMatch::New)
+        Ok(found)
     }
 }
