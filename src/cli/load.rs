@@ -22,7 +22,7 @@ use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
 use fogfun_module::{
-    Application, BoardProfile, EmbeddedModuleYaml, Specification, parse_duration, without_sources,
+    Application, BoardProfile, EmbeddedModuleYaml, Specification, compared_text, parse_duration,
 };
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::SpawnError;
@@ -172,7 +172,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
 
     let types = application.function_types().map(|name| xxh3_64(name.as_str().as_bytes()));
-    let module = types.fold(xxh3_64(without_sources(text).as_bytes()), |module, name| module ^ name);
+    let module = types.fold(xxh3_64(compared_text(text).as_bytes()), |module, name| module ^ name);
     Ok(Some(ClusterOptions {
         key,
         shares_machine: peers.iter().any(|peer| is_this_machine(peer)),

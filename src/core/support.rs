@@ -34,8 +34,10 @@ impl ClusterCapabilities {
 /// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
-    /// A new feature goes before this variant, and the first one takes over its number.
-    End = 16,
+    /// The hash of the last counted record in a list of message ids.
+    CountedArguments = 16,
+    /// A new feature goes before this variant.
+    End,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.

@@ -113,6 +113,7 @@ impl Connector for HttpConnector {
             scope: [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat(),
             id,
             payload_hash: hash_request(&value, headers.as_deref()),
+            arguments_hash: None,
             remembered,
         });
         let targets = std::slice::from_ref(target.function_type());

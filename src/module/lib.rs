@@ -20,6 +20,7 @@ fogfun_core::tiny_limits_in_tests!();
 mod application;
 mod board;
 mod broker_url;
+mod compared;
 mod endpoint;
 mod hardware;
 mod kinds;
@@ -34,6 +35,7 @@ pub mod users;
 
 pub use application::{Application, CodeEdits, EmbeddedModuleYaml, Module, RustObjectsDescription};
 pub use board::{AUTO_BOARD, BOARD_NAMES, BoardProfile};
+pub use compared::compared_text;
 pub use endpoint::EndpointSecrets;
 pub use error::{LoadError, LoadErrors};
 pub use fields::parse_duration;

@@ -168,6 +168,7 @@ fn every_key_means_what_it_says() {
                     method: None,
                     id: IdSource::Capture("id".into()),
                     message_id: Some(MessageIdSource {
+                        taken_keys: None,
                         source: IdSource::Property("n".into()),
                         scope: IdScope::Capture("id".into()),
                         remembered: 9,

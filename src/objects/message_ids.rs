@@ -5,6 +5,8 @@
 use fogfun_core::limits::MESSAGE_IDS_REMEMBERED_MAX;
 use serde_json::{Value, json};
 
+use crate::shape::{Shape, Structs};
+
 /// Rewrites the entry of a topic, which has the keys of the attribute. `reads_json` says whether the method
 /// can take a JSON payload.
 ///
@@ -43,6 +45,15 @@ pub(crate) fn expand_message_id(entry: &mut Value, reads_json: bool) -> Result<(
     }
     entry["messageId"] = message_id;
     Ok(())
+}
+
+/// Returns the keys that a method takes from a payload of this shape, or `None` if it may take any.
+pub(crate) fn taken_keys(payload: Option<&Shape>, structs: &Structs) -> Option<Vec<String>> {
+    match payload.map(Shape::present) {
+        None => Some(Vec::new()),
+        Some(Shape::Struct(name)) => Some(structs.get(name)?.keys().cloned().collect()),
+        Some(_) => None,
+    }
 }
 
 fn json_pointer(key: &str) -> Result<String, String> {

@@ -13,7 +13,7 @@ use crate::class::{Class, Input, InputKind};
 use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
-use crate::message_ids::expand_message_id;
+use crate::message_ids::{expand_message_id, taken_keys};
 use crate::outputs::DestinationKind;
 use crate::served_class::ServedClass;
 use crate::shape::{Kind, Shape};
@@ -44,6 +44,8 @@ pub(crate) struct ModuleYamlBuilder {
     egresses: Vec<(&'static str, Value, &'static str)>,
     /// The keys that tell the node whether an MQTT egress serves an output or only fields, by its id.
     sources: BTreeMap<String, Value>,
+    /// The keys of the payload that each method with a message id takes, by `NAMESPACE/NAME/METHOD`.
+    method_keys: BTreeMap<String, Vec<String>>,
     pub(crate) mistakes: Vec<String>,
 }
 
@@ -81,7 +83,13 @@ impl ModuleYamlBuilder {
             }
             InputKind::Topic(topic, keys) => {
                 let payload = method.payloads().next().map(|parameter| &parameter.shape);
-                self.add_topic(class, topic, module_keys(keys), payload, method.stored, place);
+                let keys = module_keys(keys);
+                if !keys["messageId"].is_null()
+                    && let Some(taken) = taken_keys(payload, &served.structs)
+                {
+                    self.method_keys.insert(format!("{}/{}", class.function_type, method.stored), taken);
+                }
+                self.add_topic(class, topic, keys, payload, method.stored, place);
             }
             InputKind::Schedule(keys) => {
                 let mut entry = json!({"name": method.stored, "targets": [class.function_type.as_str()]});
@@ -256,8 +264,9 @@ impl ModuleYamlBuilder {
             by_broker.entry(broker).or_default().push((merged(json!({}), entry), place));
         }
         let ingress = |(broker, topics): (Option<String>, Entries)| {
-            let spec =
-                json!({"id": format!("{name}/{}", broker.as_deref().unwrap_or("mqtt")), "broker": broker});
+            let id = format!("{name}/{}", broker.as_deref().unwrap_or("mqtt"));
+            let method_keys = Some(&self.method_keys).filter(|keys| !keys.is_empty());
+            let spec = json!({"id": id, "broker": broker, "methodKeys": method_keys});
             let place = if broker.is_some() { topics[0].1 } else { place };
             document("fogfun.mqtt.v1/ingress", &spec, place) + &list("topics", &topics)
         };

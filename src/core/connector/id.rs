@@ -45,6 +45,8 @@ pub struct MessageIdSource {
     pub scope: IdScope,
     /// How many message ids are remembered per scope at least.
     pub remembered: u16,
+    /// The keys of the payload that the method takes, unless it takes all of them.
+    pub taken_keys: Option<Vec<String>>,
 }
 
 /// The scope within which a message id is unique.
@@ -66,6 +68,8 @@ pub struct DeduplicationKey {
     pub id: Vec<u8>,
     /// Tells a repeat from another record with the same id.
     pub payload_hash: u64,
+    /// Covers only what the method takes from the payload, if that is known.
+    pub arguments_hash: Option<u64>,
     /// How many recent message ids the scope remembers at least.
     pub remembered: u16,
 }
@@ -117,12 +121,28 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
         })?;
         let id = bounded("the message id", id, MESSAGE_ID_BYTES_MAX)?;
         let payload_hash = xxh3_64(self.record.payload());
+        let arguments_hash = source.taken_keys.as_deref().map(|keys| self.hash_values(keys)).transpose()?;
         Ok(DeduplicationKey {
             scope,
             id: id.as_bytes().to_vec(),
             payload_hash,
+            arguments_hash,
             remembered: source.remembered,
         })
+    }
+
+    fn hash_values(&mut self, keys: &[String]) -> Result<u64, DecodeError> {
+        let json = self.json()?;
+        let values: Vec<_> = keys.iter().map(|key| json.get(key)).collect();
+        Ok(xxh3_64(&serde_json::to_vec(&values).map_err(not_json)?))
+    }
+
+    fn json(&mut self) -> Result<&serde_json::Value, DecodeError> {
+        let json = match self.json.take() {
+            Some(json) => json,
+            None => serde_json::from_slice(without_bom(self.record.payload())).map_err(not_json)?,
+        };
+        Ok(self.json.insert(json))
     }
 
     fn find(&mut self, source: &IdSource) -> Result<SmolStr, DecodeError> {
@@ -149,10 +169,7 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
     }
 
     fn pointed(&mut self, pointer: &str) -> Result<SmolStr, DecodeError> {
-        if self.json.is_none() {
-            self.json = Some(serde_json::from_slice(without_bom(self.record.payload())).map_err(not_json)?);
-        }
-        match self.json.as_ref().and_then(|json| json.pointer(pointer)) {
+        match self.json()?.pointer(pointer) {
             None => Err(DecodeError::PointerMissing { pointer: pointer.to_owned() }),
             // Two devices whose ids differ only in a replaced character would share one object.
             Some(serde_json::Value::String(text)) if text.contains(char::REPLACEMENT_CHARACTER) => {

@@ -56,7 +56,6 @@ use endpoint::EndpointVersion;
 pub use mqtt_broker::has_same_broker;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use program::EACH_CORE;
-pub use result_sources::without_sources;
 pub(super) use schedule::read_zone_file;
 pub(super) use time::{KIND as TIME_KIND, TimeSettings};
 

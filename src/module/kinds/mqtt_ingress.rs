@@ -19,6 +19,7 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
     let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/ingress`", errors)?;
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
+    let method_keys = fields.optional("methodKeys");
     let role = Role::Ingress { subscriptions: Vec::new() };
     let session = mqtt::session(&mut fields, role, errors);
     fields.finish(errors);
@@ -31,6 +32,9 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
             places.push(place);
         }
     }
+    if let Some(node) = method_keys {
+        add_taken_keys(node, &mut subscriptions, errors);
+    }
     check_repeats(&subscriptions, &places, errors);
     if protocol == Protocol::V311 {
         check_overlaps(&subscriptions, &places, errors);
@@ -38,6 +42,23 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
     let (mut config, files) = session?;
     config.role = Role::Ingress { subscriptions };
     Some(DeclaredSettings::new(config, spec, files))
+}
+
+/// Reads `methodKeys`, in which the wiring of objects lists the keys that each method with a message id
+/// takes.
+fn add_taken_keys(node: &Yaml, subscriptions: &mut [Subscription], errors: &mut ErrorCollector) {
+    for method in node.entries() {
+        let items = fields::items(&method.value, errors).unwrap_or_default();
+        let keys: Vec<_> = items.iter().filter_map(|key| key.text()).map(str::to_owned).collect();
+        for entry in subscriptions.iter_mut() {
+            if let ([target], Some(name), Some(id)) =
+                (&entry.targets[..], &entry.method, &mut entry.message_id)
+                && method.key == format!("{target}/{name}")
+            {
+                id.taken_keys = Some(keys.clone());
+            }
+        }
+    }
 }
 
 fn topic_nodes<'n>(node: &'n Yaml, errors: &mut ErrorCollector) -> Option<&'n [Yaml]> {
@@ -205,7 +226,7 @@ fn message_id(
     let count = |node| fields::number(node, 1, MESSAGE_IDS_REMEMBERED_MAX, errors);
     let remembered = fields.optional("remembered").map_or(Some(MESSAGE_IDS_REMEMBERED), count);
     fields.finish(errors);
-    Some(MessageIdSource { source, scope: scope?, remembered: remembered? })
+    Some(MessageIdSource { source, scope: scope?, remembered: remembered?, taken_keys: None })
 }
 
 fn scope(node: &Yaml, context: &IdSourceContext<'_>, errors: &mut ErrorCollector) -> Option<IdScope> {

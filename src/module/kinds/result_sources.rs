@@ -13,13 +13,6 @@ pub(super) fn read(fields: &mut MappingReader<'_>, errors: &mut ErrorCollector) 
     fields::text(fields.optional(SOURCE_TOPIC)?, errors).map(str::to_owned)
 }
 
-/// Returns a module's text without the two keys. The boards of a cluster compare this text, so it must be the
-/// same as in the last release.
-pub fn without_sources(text: &str) -> String {
-    let key_of = |line| Some(str::strip_prefix(line, "  ")?.split_once(':')?.0);
-    text.split_inclusive('\n').filter(|line| !matches!(key_of(*line), Some(SOURCE | SOURCE_TOPIC))).collect()
-}
-
 /// An egress of objects, and the queue in which its results wait.
 pub(super) struct EgressQueueAssignment {
     pub(super) index: usize,

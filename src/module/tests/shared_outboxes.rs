@@ -99,10 +99,3 @@ fn give_up_after_causes_a_warning_only_at_the_listener() {
     assert!(warnings(&at_listener).contains("`giveUpAfter` has no effect at the listener"));
     assert!(!warnings(&at_broker).contains("giveUpAfter"));
 }
-
-#[test]
-fn boards_compare_the_wiring_that_an_older_version_has_too() {
-    let older = "kind: fogfun.mqtt.v1/egress  # app.py:4\nspec:\n  id: home/lamp.room\n";
-    let newer = format!("{older}  source: output\n  sourceTopic: \"lamp/{{room}}\"\n");
-    assert_eq!(crate::without_sources(&newer), older);
-}

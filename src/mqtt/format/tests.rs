@@ -210,7 +210,7 @@ fn an_id_comes_from_where_the_topic_says() {
 fn a_message_id_is_unique_within_its_scope() {
     let message_id = |scope, source| {
         let subscription = Subscription {
-            message_id: Some(MessageIdSource { source, scope, remembered: 1 }),
+            message_id: Some(MessageIdSource { source, scope, remembered: 1, taken_keys: None }),
             ..subscription(PayloadFormat::Raw, Some("a/b"))
         };
         decoded(&subscription, b"{}")

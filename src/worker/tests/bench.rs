@@ -81,6 +81,8 @@ pub(super) struct Bench {
     pub(super) is_shared: bool,
     /// The board's `epoch_late_ms` at the next start.
     pub(super) late: embassy_time::Duration,
+    /// What all boards understand at the next start.
+    pub(super) features: DataFeatures,
     pub(super) requests: u64,
     /// Calls that are out, by worker, in the order made.
     pub(super) calls: Vec<(usize, CallAttempt)>,
@@ -149,6 +151,7 @@ impl Bench {
             is_log_full: false,
             is_shared: false,
             late: embassy_time::Duration::MIN,
+            features: DataFeatures::ALL,
             requests: 0,
             calls: Vec::new(),
             compute: ComputeMode::Leader,
@@ -272,7 +275,7 @@ impl Bench {
                         ids: 0,
                         sessions,
                         is_log_full,
-                        features: DataFeatures::ALL,
+                        features: self.features,
                         late: self.late,
                     },
                 )

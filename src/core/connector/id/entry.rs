@@ -9,7 +9,7 @@
 //! The short form suits a list of some dozen ids. Among the 65,536 ids of a burst, it would mistake one new
 //! id in four billion for a used one. A short entry that is stored in the long form ends with four zeros.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::DeduplicationKey;
 
@@ -71,6 +71,8 @@ impl IdEntry {
 pub struct RecordHashes {
     id: u64,
     entry: IdEntry,
+    /// The hash of the id together with the method's arguments, if those are known.
+    pub(super) call: Option<u64>,
 }
 
 impl RecordHashes {
@@ -79,7 +81,8 @@ impl RecordHashes {
         let [a, b, c, d, e, f, g, h] = id.to_be_bytes();
         let [p, q, r, s, ..] = key.payload_hash.to_be_bytes();
         let short = u64::from_be_bytes([a, b, c, d, e, f, p, q]);
-        Self { id, entry: IdEntry { short, extension: u32::from_be_bytes([g, h, r, s]) } }
+        let call = key.arguments_hash.map(|arguments| xxh3_64_with_seed(&key.id, arguments));
+        Self { id, entry: IdEntry { short, extension: u32::from_be_bytes([g, h, r, s]) }, call }
     }
 
     pub fn entry(self) -> IdEntry {

@@ -9,6 +9,9 @@
 //! new id ─▶ list ─┬─ it has an id of a burst, and is full ─▶ the whole list joins the archive
 //!                 └─ it has only slow records, and is full ─▶ the oldest id and the archive are forgotten
 //! ```
+//! A queue is many ids, and the copies of a record are one. So a burst is made only by ids that the list
+//! lacks, and by exact repeats of earlier ids.
+//!
 //! A pause does not end a burst's protection, because a cut link or a dead node causes one too, and the
 //! repeats follow it. Only a full list of slow records shows that the device has worked off its queue.
 //!
@@ -22,7 +25,11 @@
 //! | the id of the record before it | any other id | a constant id |
 //! | an earlier id | a new id | a restarted counter |
 //!
-//! The stored value is an expiry time and [the entries](super::entry), the oldest first. Ordinarily these are
+//! A *copy* joins no row. It has the id and the arguments of the last counted record, with no other reuse
+//! between them, as when a meter repeats its last gas reading beside new values that the method ignores.
+//!
+//! The stored value is an expiry time and [the entries](super::entry), the oldest first. If a copy can be
+//! recognised, [`COUNTED_MARK`] and the 8 bytes of that hash come before them. Ordinarily the entries are
 //! short. After a burst or a reuse they are long, and follow a header:
 //!
 //! | bytes | content, big-endian |
@@ -44,8 +51,8 @@ use crate::state::value::{decode_remembered, encode_remembered};
 #[derive(Default, Debug)]
 pub struct RecentIds {
     entries: Vec<IdEntry>,
-    /// A leaky bucket, which each record fills by [`SLOW_INTERVAL_MS`], and which is empty at this time. The
-    /// expiry time is a constant later, so that the rate of a scope needs no bytes of its own.
+    /// A leaky bucket, which each id of a queue fills by [`SLOW_INTERVAL_MS`], and which is empty at this
+    /// time. The expiry time is a constant later, so that the rate of a scope needs no bytes of its own.
     busy_until_ms: u64,
     has_burst: bool,
     archived_batches: u64,
@@ -53,6 +60,10 @@ pub struct RecentIds {
     newest_id_reuses: ReuseStreak,
     /// Whether the record just inserted has the id of the one before it. This is not stored.
     is_id_unchanged: bool,
+    /// The hash of the id and the arguments that a copy has.
+    counted_call: Option<u64>,
+    /// Whether the record just inserted is a copy. This is not stored.
+    is_copy: bool,
 }
 
 /// A row of records with a reused id.
@@ -131,7 +142,14 @@ impl RecentIds {
         if self.is_newest(record) {
             return ArchiveChange::None;
         }
-        let is_burst = self.count_record(now_ms);
+        self.busy_until_ms = self.busy_until_ms.max(now_ms);
+        self.is_id_unchanged = self.entries.last().is_some_and(|newest| newest.has_id_of(record.entry()));
+        let may_be_of_queue = match self.search(record) {
+            IdMatch::New => true,
+            IdMatch::Repeat => !self.is_id_unchanged,
+            IdMatch::Reused => false,
+        };
+        let is_burst = may_be_of_queue && self.count_id(now_ms);
         self.has_burst |= is_burst;
 
         // A slow repeat of an archived record joins the list like a new record. Otherwise a counter that
@@ -140,12 +158,15 @@ impl RecentIds {
             return ArchiveChange::None;
         }
 
-        self.is_id_unchanged = self.entries.last().is_some_and(|newest| newest.has_id_of(record.entry()));
         if !self.is_id_unchanged {
             self.newest_id_reuses = ReuseStreak::default();
         }
+        self.is_copy = found == IdMatch::Reused && record.call.is_some() && record.call == self.counted_call;
         if found == IdMatch::New {
             self.earlier_id_reuses = ReuseStreak::default();
+            self.counted_call = record.call;
+        } else if found == IdMatch::Reused && !self.is_copy {
+            self.counted_call = None;
         }
 
         if self.has_burst && self.entries.len() >= BATCH_ENTRIES {
@@ -160,12 +181,15 @@ impl RecentIds {
     /// Whether the reuse just inserted makes so many in a row that they are probably new records.
     pub fn is_next_reuse_alarming(&self) -> bool {
         let row = if self.is_id_unchanged { &self.newest_id_reuses } else { &self.earlier_id_reuses };
-        row.length() >= REUSES_ALARMING - 1
+        !self.is_copy && row.length() >= REUSES_ALARMING - 1
     }
 
     /// Counts the reuse just inserted, whose dead letter has this number. Returns the numbers of the earlier
     /// letters that are no longer quiet.
     pub fn count_reuse(&mut self, letter: u64) -> Vec<u64> {
+        if self.is_copy {
+            return Vec::new();
+        }
         let is_alarming = self.is_next_reuse_alarming();
         let row = if self.is_id_unchanged { &mut self.newest_id_reuses } else { &mut self.earlier_id_reuses };
         let ReuseStreak::Quiet(letters) = row else { return Vec::new() };
@@ -192,10 +216,10 @@ impl RecentIds {
         self.busy_until_ms + LIFETIME_MS
     }
 
-    /// Adds a record to the leaky bucket, and returns whether the bucket overflows.
-    fn count_record(&mut self, now_ms: u64) -> bool {
+    /// Adds an id to the leaky bucket, and returns whether the bucket overflows.
+    fn count_id(&mut self, now_ms: u64) -> bool {
         let full_ms = now_ms + BURST_RECORDS * SLOW_INTERVAL_MS;
-        let busy_until_ms = self.busy_until_ms.max(now_ms) + SLOW_INTERVAL_MS;
+        let busy_until_ms = self.busy_until_ms + SLOW_INTERVAL_MS;
         self.busy_until_ms = busy_until_ms.min(full_ms);
         busy_until_ms > full_ms
     }
@@ -240,9 +264,15 @@ impl RecentIds {
     /// Reads a stored list. No bytes are an empty list.
     pub fn decode(value: &[u8]) -> Self {
         let (expires_at_ms, data) = decode_remembered(value);
+        let (counted_call, data) = match data.strip_prefix(&COUNTED_MARK).and_then(<[u8]>::split_first_chunk)
+        {
+            Some((hash, rest)) => (Some(u64::from_be_bytes(*hash)), rest),
+            None => (None, data),
+        };
+
         let list = Self::decode_with_header(data)
             .unwrap_or_else(|| Self { entries: IdEntry::decode_short(data).collect(), ..Self::default() });
-        Self { busy_until_ms: expires_at_ms.unwrap_or(0).saturating_sub(LIFETIME_MS), ..list }
+        Self { busy_until_ms: expires_at_ms.unwrap_or(0).saturating_sub(LIFETIME_MS), counted_call, ..list }
     }
 
     fn decode_with_header(data: &[u8]) -> Option<Self> {
@@ -252,12 +282,11 @@ impl RecentIds {
         let (newest_id_reuses, entries) = ReuseStreak::decode(reuses & 0x0f, rest)?;
         Some(Self {
             entries: IdEntry::decode_long(entries).collect(),
-            busy_until_ms: 0,
             has_burst: has_burst != 0,
             archived_batches: u64::from_be_bytes(*archived_batches),
             earlier_id_reuses,
             newest_id_reuses,
-            is_id_unchanged: false,
+            ..Self::default()
         })
     }
 
@@ -265,6 +294,10 @@ impl RecentIds {
         let reuses = (self.earlier_id_reuses.length() << 4) | self.newest_id_reuses.length();
 
         let mut data = Vec::with_capacity(self.entries.len() * IdEntry::LONG_BYTES);
+        if let Some(hash) = self.counted_call {
+            data.extend(COUNTED_MARK);
+            data.extend(hash.to_be_bytes());
+        }
         if self.has_burst || self.archived_batches > 0 || reuses > 0 {
             data.extend(HEADER_MARK);
             data.extend([self.has_burst.into(), reuses]);
@@ -300,6 +333,8 @@ const PAYLOADS_PER_ID: usize = 4;
 const LIFETIME_MS: u64 = REMEMBERED_MS + RENEWAL_MS / 2;
 /// Begins a list with a header. An id's hash begins like this as rarely as it equals that of another id.
 const HEADER_MARK: [u8; 6] = *b"\xfflong\xff";
+/// Begins a list with the hash of its last counted record.
+const COUNTED_MARK: [u8; 6] = *b"\xfflast\xff";
 
 #[cfg(test)]
 mod tests;

@@ -64,7 +64,19 @@ def _mqtt_ingresses(app: App, topics: _Entries) -> Iterator[str]:
     for broker, entries in by_broker.items():
         spec = {"id": f"{app.name}/{broker}" if broker else settings_of(app).ingress, "broker": broker}
         place = entries[0][1] if broker else settings_of(app).place
-        yield _document("fogfun.mqtt.v1/ingress", spec, place) + _list("topics", entries)
+        with_keys = {**spec, "methodKeys": _method_keys(app) or None}
+        yield _document("fogfun.mqtt.v1/ingress", with_keys, place) + _list("topics", entries)
+
+
+def _method_keys(app: App) -> dict[str, list[str]]:
+    """Returns the keys that each method with a message id takes, by which the node recognises a copy."""
+    return {
+        f"{members.typename}/{method.name}": keys
+        for members in classes_of(app).values()
+        for method in members.methods.values()
+        if any(mark.keys.get("messageId") for mark in method.marked("topic"))
+        and (keys := method.reader.taken_keys) is not None
+    }
 
 
 def _egresses(app: App, sources: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:

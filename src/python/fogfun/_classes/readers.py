@@ -85,6 +85,15 @@ class RecordReader:
             return "raw"
         return payload_format(self._payload.codec)
 
+    @property
+    def taken_keys(self) -> list[str] | None:
+        """The keys that the method takes from a JSON object, or `None` if it may take any."""
+        if not self._payload:
+            return list(self._fields)
+        shape = self._payload.codec.shape
+        shape = shape[1] if shape[0] == "optional" else shape
+        return [*self._fields, *shape[2]] if shape[0] == "dataclass" else None
+
     def check_fits_message_id(self) -> None:
         """Raises `TypeError` if the method cannot take the JSON that contains a message id."""
         if self._payload and self.format != "json":

@@ -1,5 +1,6 @@
 //! A method's message ids cover a device's resent queue, and an id with another payload is kept.
 
+mod copies;
 mod queues;
 mod reuses;
 
@@ -41,7 +42,11 @@ fn application(ear: &Ear, address: &str, keys: &str) -> Arc<Application> {
          topic: 'till/{{id}}', format: json, targets: [test/till], method: sold, \
          messageId: {{jsonPointer: /n, scope: method{keys}}}}}]}}"
     );
-    let specification = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
+    application_of(ear, &yaml)
+}
+
+fn application_of(ear: &Ear, yaml: &str) -> Arc<Application> {
+    let specification = Specification::parse("module.yaml", yaml, &|_| None).unwrap();
     let ear = ear.clone();
     let module = Module::new().namespace("test", move |_| Box::new(SalesCounter(ear.clone())));
     Arc::new(Application::link(module, specification).unwrap())

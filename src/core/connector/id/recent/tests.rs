@@ -2,7 +2,13 @@ use super::*;
 use crate::connector::id::DeduplicationKey;
 
 fn record(id: &str, payload_hash: u64) -> RecordHashes {
-    RecordHashes::new(&DeduplicationKey { scope: Vec::new(), id: id.into(), payload_hash, remembered: 2 })
+    record_with_arguments(id, payload_hash, None)
+}
+
+fn record_with_arguments(id: &str, payload_hash: u64, arguments_hash: Option<u64>) -> RecordHashes {
+    let key =
+        DeduplicationKey { scope: Vec::new(), id: id.into(), payload_hash, arguments_hash, remembered: 2 };
+    RecordHashes::new(&key)
 }
 
 /// Inserts a record a second after the last one, and passes the list through its stored form.
@@ -27,10 +33,21 @@ fn both_forms_have_their_golden_bytes() {
     assert_eq!(hex(&list.encode()), ["000000009d11f9e8", "ffffffffffffffff", "e6c632b61e961122"].concat());
 
     insert(&mut list, record("a", 0x5566_7788 << 32));
-    let expiry = "000000009d11fdd0ffffffffffffffff";
+    let expiry = "000000009d11fbdcffffffffffffffff";
     let header = "ff6c6f6e67ff000100000000000000000000000000000007";
     let entries = "e6c632b61e96112200000000e6c632b61e9655664e1f7788";
     assert_eq!(hex(&list.encode()), [expiry, header, entries].concat());
+}
+
+#[test]
+fn the_hash_of_the_last_counted_record_has_its_golden_bytes() {
+    let mut list = RecentIds::default();
+    insert(&mut list, record_with_arguments("a", 0x1122_3344 << 32, Some(0)));
+    let expiry = "000000009d11f9e8ffffffffffffffff";
+    assert_eq!(
+        hex(&list.encode()),
+        [expiry, "ff6c617374ff", "e6c632b61e964e1f", "e6c632b61e961122"].concat()
+    );
 }
 
 #[test]

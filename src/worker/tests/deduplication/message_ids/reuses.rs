@@ -10,7 +10,7 @@ fn reason(reason: &str) -> DeadLetterFilter {
 
 impl Till {
     /// The numbers of quiet letters, and of ordinary ones.
-    fn letters(&mut self) -> (u64, u64) {
+    pub(super) fn letters(&mut self) -> (u64, u64) {
         let status = self.bench.status(0);
         let quiet = status.dead_letter_piles.iter().filter(|group| group.is_quiet());
         (quiet.map(|group| group.letters).sum(), status.dead_letters)
