@@ -12,8 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text, lacks_float};
-use crate::garbled::{GarbledPart, garbled_key, garbled_part, may_be_garbled};
-use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text};
+use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text, list_at};
 use crate::questions::Answers;
 use crate::rejection::rejection;
 use crate::served_class::ServedClass;
@@ -86,37 +85,11 @@ impl<'a> Arguments<'a> {
     pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, NoResultReason> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;
-        self.check_texts(parameter)?;
 
         match self.read::<T::Read>(parameter) {
             Ok(value) => Ok(value.into()),
             Err(error) => self.read_leniently::<T::Read>(parameter, context, error).map(Into::into),
         }
-    }
-
-    /// Refuses a text or a key of a device's JSON in which the node has replaced a character.
-    fn check_texts(&self, parameter: &Parameter) -> Result<(), NoResultReason> {
-        let (ArgumentSource::Record(payload, ..) | ArgumentSource::Request(payload)) = self.source else {
-            return Ok(());
-        };
-        if may_be_garbled(payload)
-            && let Some(part) = self.find_garbled(parameter)
-        {
-            return Err(self.unfit(parameter, &serde::de::Error::custom(part.reason())));
-        }
-        Ok(())
-    }
-
-    #[cold]
-    fn find_garbled(&self, parameter: &Parameter) -> Option<GarbledPart> {
-        // The keys of a request are the names of the parameters.
-        if let ArgumentSource::Request(body) = self.source
-            && let Ok(fields) = serde_json::from_slice(body.bytes())
-            && let Some(key) = garbled_key(&fields, parameter.name)
-        {
-            return Some(key);
-        }
-        garbled_part(&self.given_by_device(parameter)?, &parameter.shape, &self.served.structs)
     }
 
     /// Reads a value that serde has refused with `error` again, in the spelling that it accepts.
@@ -130,16 +103,19 @@ impl<'a> Arguments<'a> {
         let respeller = JsonNormaliser::new(&self.served.structs, context);
         if let Some(given) = self.given_by_device(parameter) {
             let respelled = respeller.respelled(given.clone(), &parameter.shape);
-            match serde_path_to_error::deserialize(&respelled) {
+            let remaining = match serde_path_to_error::deserialize(&respelled) {
                 Ok(value) => return Ok(value),
-                Err(remaining) if remaining.path().iter().next().is_some() => {
-                    error =
-                        serde::de::Error::custom(format!("{} in `{}`", remaining.inner(), remaining.path()));
-                }
+                Err(remaining) => remaining,
+            };
+
+            let found = list_at(&respelled, remaining.path());
+            let reason = match remaining.path().iter().next() {
+                Some(_) => format!("{} in `{}`", remaining.inner(), remaining.path()),
                 // The first error names a spelling that is now accepted.
-                Err(remaining) if respelled != given => error = remaining.into_inner(),
-                Err(_) => {}
-            }
+                None if respelled != given => remaining.inner().to_string(),
+                None => error.to_string(),
+            };
+            error = serde::de::Error::custom(reason + &found);
         }
         Err(self.unfit(parameter, &error))
     }

@@ -40,7 +40,6 @@ use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
-use crate::garbled::{garbled_part, may_be_garbled};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
@@ -129,23 +128,17 @@ fn assign(
     payload: &TypedValue,
 ) -> HandlerResult {
     let field = &served.fields[index];
-    if may_be_garbled(payload)
-        && let Some(given) = json_of_payload(payload, &field.shape)
-        && let Some(part) = garbled_part(&given, &field.shape, &served.structs)
-    {
-        let reason = format!("`{}` cannot take this value: {}", field.declared.name, part.reason());
-        return Err(FunctionError::terminal(reason).into());
-    }
-
     let slot = object.slot(index);
     let Err(error) = slot.assign_payload(payload, &field.shape) else { return Ok(()) };
+    let mut reason = format!("`{}` cannot take this value: {error}", field.declared.name);
     if let Some(given) = json_of_payload(payload, &field.shape) {
-        let respelled = JsonNormaliser::new(&served.structs, context).respelled(given, &field.shape);
-        if slot.load(JSON_TYPENAME, respelled.to_string().as_bytes()).is_ok() {
+        let respelled =
+            JsonNormaliser::new(&served.structs, context).respelled(given, &field.shape).to_string();
+        if slot.load(JSON_TYPENAME, respelled.as_bytes()).is_ok() {
             return Ok(());
         }
+        reason = format!("{reason}. It is {respelled:.80}");
     }
-    let reason = format!("`{}` cannot take this value: {error}", field.declared.name);
     Err(if payload.bytes().is_empty() {
         NoResultReason::Skipped(reason)
     } else {

@@ -14,6 +14,7 @@ use fogfun_core::{Context, TypedValue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Map, Number, Value};
+use serde_path_to_error::{Path, Segment};
 
 use crate::encoding::truth_of;
 use crate::shape::{Kind, Shape, Structs};
@@ -140,6 +141,17 @@ impl<'a> JsonNormaliser<'a> {
         };
         Timestamp::from_nanosecond(unix_ns).ok()
     }
+}
+
+/// Shows the part of `json` that serde has refused if it is a list, of which serde says only "sequence". The
+/// node makes a list of a text that is not UTF-8.
+pub(crate) fn list_at(json: &Value, path: &Path) -> String {
+    let part = path.iter().try_fold(json, |json, segment| match segment {
+        Segment::Seq { index } => json.get(index),
+        Segment::Map { key } | Segment::Enum { variant: key } => json.get(key),
+        Segment::Unknown => None,
+    });
+    part.filter(|part| part.is_array()).map_or_else(String::new, |list| format!(": {:.80}", list.to_string()))
 }
 
 /// Returns a payload as JSON; `None` if it is binary.

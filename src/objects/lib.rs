@@ -46,7 +46,6 @@ mod encoding;
 #[doc(hidden)]
 pub mod examples;
 mod fields;
-mod garbled;
 mod harness;
 mod lenient;
 mod message_ids;

@@ -8,7 +8,7 @@
 //! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
 //!
 //! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
-//! - Bytes in JSON that are not UTF-8 are replaced by U+FFFD.
+//! - A JSON string that is not UTF-8 becomes a list with its bytes.
 //! - An absent value is sent as an empty payload in every format.
 //! - Apart from that, a conversion never guesses.
 
@@ -20,7 +20,7 @@ use serde::de::IgnoredAny;
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr, format_smolstr};
 
 use crate::admin::DeadLetterKind;
-use crate::value::device_json::{self, NonFinitePolicy};
+use crate::value::device_json::{self, DeviceJsonError, NonFinitePolicy};
 use crate::value::payload::Payload;
 use crate::value::{Builtin, TypedValue, Value};
 
@@ -111,7 +111,12 @@ fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>
     // its payload is rejected instead.
     let has_own_type = value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name));
     let no_numbers = if has_own_type { NonFinitePolicy::Refused } else { NonFinitePolicy::Null };
-    device_json::check(payload, no_numbers).map_err(not_json)
+    device_json::check(payload, no_numbers).map_err(|error| match error {
+        DeviceJsonError::Syntax(error) => not_json(error),
+        DeviceJsonError::KeyNotUtf8(key) => {
+            DecodeError::KeyNotUtf8 { key: beginning(&key.escape_ascii().to_string()) }
+        }
+    })
 }
 
 /// Parses a decimal number. Rejects `inf` and `nan`, which Rust would accept but which are not readings.
@@ -181,11 +186,8 @@ pub enum DecodeError {
     TooLong { what: &'static str, bytes: usize, bytes_max: usize },
     #[error("the payload is not UTF-8")]
     NotUtf8,
-    #[error(
-        "the text at the JSON pointer `{pointer}` has a character that is not UTF-8: let the device send \
-         UTF-8"
-    )]
-    PointerNotUtf8 { pointer: String },
+    #[error("the JSON key `{key}` is not UTF-8: let the device send UTF-8")]
+    KeyNotUtf8 { key: String },
     #[error("the payload is not JSON: {cause}")]
     NotJson { cause: String },
     #[error("the JSON is nested too deeply: a `jsonPointer` can read payloads of at most 127 levels")]
@@ -198,8 +200,8 @@ pub enum DecodeError {
     PointerMissing { pointer: String },
     #[error("the record has no message id: there is nothing at the JSON pointer `{pointer}`")]
     MessageIdMissing { pointer: String },
-    #[error("the value at the JSON pointer `{pointer}` is not a string, bool or 64-bit integer")]
-    PointerNotId { pointer: String },
+    #[error("the value at the JSON pointer `{pointer}` is not a string, bool or 64-bit integer: {found:.80}")]
+    PointerNotId { pointer: String, found: String },
     /// StateFun's SDKs refuse an empty id.
     #[error("the record's id is empty")]
     EmptyId,
@@ -216,7 +218,7 @@ impl DecodeError {
         match self {
             Self::Topic { .. } => DeadLetterKind::Topic,
             Self::TooLong { .. } => DeadLetterKind::TooLong,
-            Self::NotUtf8 | Self::PointerNotUtf8 { .. } => DeadLetterKind::NotUtf8,
+            Self::NotUtf8 | Self::KeyNotUtf8 { .. } => DeadLetterKind::NotUtf8,
             Self::NotJson { .. } | Self::JsonTooDeep => DeadLetterKind::NotJson,
             Self::NotNumber { .. } | Self::NumberRange { .. } => DeadLetterKind::NotNumber,
             Self::PointerMissing { .. }
@@ -263,15 +265,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_in_latin_1_arrives_with_replaced_characters() {
+    fn a_string_in_latin_1_arrives_as_its_bytes_and_such_a_key_is_refused() {
         let check =
             |json: &[u8], value_type| PayloadFormat::Json.check(&Bytes::copy_from_slice(json), value_type);
         let corrected = |json: &'static str| Ok(Some(Bytes::from(json)));
         for value_type in [None, Some("home/reading")] {
-            assert_eq!(check(b"{\"unit\":\"\xb0C\"}", value_type), corrected("{\"unit\":\"\u{fffd}C\"}"));
+            assert_eq!(
+                check(b"{\"unit\":\"\xb0C\"}", value_type),
+                corrected(r#"{"unit":["not UTF-8",[176,67]]}"#)
+            );
+            assert_eq!(check("{\"unit\":\"\u{fffd}C\"}".as_bytes(), value_type), Ok(None));
             assert_eq!(check(r#"{"unit":"°C"}"#.as_bytes(), value_type), Ok(None));
         }
-        assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected("[null,\"\u{fffd}C\"]"));
+        assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected(r#"[null,["not UTF-8",[176,67]]]"#));
+        assert_eq!(check(b"[\"\\\"\xb0\",\"a\"]", None), corrected(r#"[["not UTF-8",[92,34,176]],"a"]"#));
+        let wrong_key = DecodeError::KeyNotUtf8 { key: r"k\xfcche".to_owned() };
+        assert_eq!(check(b"{\"k\xfcche\" :1}", None), Err(wrong_key));
         assert_eq!(check(b"[\xb0]", None).unwrap_err().kind(), "not-json");
     }
 }

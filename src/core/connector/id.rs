@@ -171,10 +171,6 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
     fn pointed(&mut self, pointer: &str) -> Result<SmolStr, DecodeError> {
         match self.json()?.pointer(pointer) {
             None => Err(DecodeError::PointerMissing { pointer: pointer.to_owned() }),
-            // Two devices whose ids differ only in a replaced character would share one object.
-            Some(serde_json::Value::String(text)) if text.contains(char::REPLACEMENT_CHARACTER) => {
-                Err(DecodeError::PointerNotUtf8 { pointer: pointer.to_owned() })
-            }
             Some(serde_json::Value::String(text)) => Ok(text.into()),
             Some(serde_json::Value::Bool(truth)) => Ok(truth.to_smolstr()),
             Some(serde_json::Value::Number(number)) if number.is_i64() || number.is_u64() => {
@@ -182,7 +178,7 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
             }
             Some(other) => match other.as_f64() {
                 Some(number) if number.fract() == 0.0 && number.abs() < EXACT_MAX => Ok(number.to_smolstr()),
-                _ => Err(DecodeError::PointerNotId { pointer: pointer.to_owned() }),
+                _ => Err(DecodeError::PointerNotId { pointer: pointer.to_owned(), found: other.to_string() }),
             },
         }
     }

@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn only_json_is_corrected_as_a_payload_is() {
         let body = |format| answer(200, ("server", "boiler"), b"[nan, \"\xb0C\"]", format).body;
-        assert_eq!(body(AnswerFormat::Json).unwrap(), "[null, \"\u{fffd}C\"]");
+        assert_eq!(body(AnswerFormat::Json).unwrap(), r#"[null, ["not UTF-8",[176,67]]]"#);
         assert_eq!(body(AnswerFormat::Text), None);
     }
 

@@ -167,10 +167,8 @@ fn an_id_that_is_not_utf_8_is_refused_but_another_text_is_not() {
 
     assert_eq!(id(b"{\"room\":\"hall\",\"unit\":\"\xb0C\"}"), Ok(Some("hall".into())));
     let error = id(b"{\"room\":\"K\xfcche\"}").unwrap_err();
-    assert_eq!(
-        error,
-        "the text at the JSON pointer `/room` has a character that is not UTF-8: let the device send UTF-8"
-    );
+    assert!(error.contains("`/room`") && error.ends_with(r#"["not UTF-8",[75,252,99,104,101]]"#), "{error}");
+    assert_eq!(id("{\"room\":\"K\u{fffd}che\"}".as_bytes()), Ok(Some("K\u{fffd}che".into())));
 }
 
 #[test]
@@ -186,9 +184,10 @@ fn an_id_comes_from_where_the_topic_says() {
     assert_eq!(id(pointer("/a"), r#"{"a":true}"#), Ok(Some("true".into())));
     assert_eq!(id(pointer("/b"), r#"{"a":true}"#).unwrap_err(), "there is nothing at the JSON pointer `/b`");
     for odd in ["1.5", "1e15", "null", "{}", "18446744073709551616"] {
-        assert_eq!(
-            id(pointer("/a"), &format!(r#"{{"a":{odd}}}"#)).unwrap_err(),
-            "the value at the JSON pointer `/a` is not a string, bool or 64-bit integer"
+        let error = id(pointer("/a"), &format!(r#"{{"a":{odd}}}"#)).unwrap_err();
+        assert!(
+            error.starts_with("the value at the JSON pointer `/a` is not a string, bool or 64-bit"),
+            "{error}"
         );
     }
     assert_eq!(id(IdSource::Property("p".into()), ""), Ok(Some("q".into())));

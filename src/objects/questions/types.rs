@@ -9,8 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
-use crate::garbled::{garbled_part, has_replacement};
-use crate::lenient::JsonNormaliser;
+use crate::lenient::{JsonNormaliser, list_at};
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, ShapeTracer};
 
@@ -151,19 +150,18 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
                 }
             }
         }
-        if answer.failure.is_none()
-            && let Some(reason) = why_garbled::<T>(&answer)
-        {
-            context.note_unread(answer.egress.as_deref().unwrap_or_default(), &reason);
-            answer = answer.unknown(&reason);
-        }
-        if answer.failure.is_none()
-            && let Some(value) = read_body(&answer, context)
-        {
-            return Ok(Ok(value));
-        }
+
+        let found = match answer.failure.is_none().then(|| read_body(&answer, context)) {
+            Some(Ok(value)) => return Ok(Ok(value)),
+            Some(Err(found)) => found,
+            None => String::new(),
+        };
         let egress = answer.egress.take().unwrap_or_default();
-        Ok(fogfun_core::Answer::from_raw(answer, |reason| context.note_unread(&egress, reason)).result)
+        let read = fogfun_core::Answer::from_raw(answer, |reason| context.note_unread(&egress, reason));
+        Ok(read.result.map_err(|mut failed| {
+            failed.reason += &found;
+            failed
+        }))
     }
 }
 
@@ -188,36 +186,29 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     }
 }
 
-/// Returns the reason of a failure if `T` would take a text with a replaced character from a service's JSON.
-fn why_garbled<T: DeserializeOwned>(answer: &RawAnswer) -> Option<String> {
-    let body = answer.body.as_deref().filter(|body| has_replacement(body))?;
-    let json = serde_json::from_str(body).ok()?;
-    let mut tracer = ShapeTracer::default();
-    let shape = tracer.shape_of::<T>();
-    let part = garbled_part(&json, &shape, &tracer.structs)?;
-    Some(format!("{part} is not UTF-8: ask for `Vec<u8>`, and decode the bytes"))
-}
-
-/// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text,
-/// and for a body that does not fit.
-fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> Option<T> {
+/// Reads a service's response body as a payload is read. `()` accepts any body.
+///
+/// # Errors
+/// For a text, and for a body that does not fit. The error shows the part that does not fit, or is empty.
+fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> Result<T, String> {
     if size_of::<T>() == 0 {
-        return T::deserialize(Value::Null).ok();
+        return T::deserialize(Value::Null).or(Err(String::new()));
     }
     let mut tracer = ShapeTracer::default();
     let shape = tracer.shape_of::<T>();
     if shape.is_bytes() {
-        return decode(BYTES_TYPENAME, &answer.body_bytes()).ok();
+        return decode(BYTES_TYPENAME, &answer.body_bytes()).or(Err(String::new()));
     }
-    let body = answer.body.as_deref()?;
+    let body = answer.body.as_deref().ok_or_else(String::new)?;
     let strictly = match shape.present().kind() {
-        Kind::Text | Kind::Any => return None,
+        Kind::Text | Kind::Any => return Err(String::new()),
         Kind::Bool | Kind::Int | Kind::Float => decode_text(body.trim().trim_matches('"'), &shape),
         _ => serde_json::from_str(body),
     };
-    strictly.ok().or_else(|| {
+    strictly.or_else(|_| {
         let given = serde_json::from_str(body).unwrap_or_else(|_| body.into());
-        T::deserialize(JsonNormaliser::new(&tracer.structs, context).respelled(given, &shape)).ok()
+        let respelled = JsonNormaliser::new(&tracer.structs, context).respelled(given, &shape);
+        serde_path_to_error::deserialize(&respelled).map_err(|error| list_at(&respelled, error.path()))
     })
 }
 

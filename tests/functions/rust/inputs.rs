@@ -129,7 +129,8 @@ fn bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes() -> Result
     assert_eq!(harness.object::<Room>("a")?.celsius, Some(0.1));
 
     let refused = harness.publish("zigbee/a", b"{\"celsius\": 20, \"action\": \"dr\xfccken\"}");
-    assert_says(&failure(refused), "`dr\u{fffd}cken` has a character that is not UTF-8");
+    assert_says(&failure(refused), r#"`action`: ["not UTF-8",[100,114,252,"#);
+    harness.publish("zigbee/a", "{\"celsius\": 20, \"action\": \"dr\u{fffd}cken\"}")?;
     Ok(())
 }
 
@@ -167,14 +168,12 @@ impl House {
 }
 
 #[test]
-fn a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it() -> Result {
+fn a_key_that_is_not_utf_8_refuses_its_record() -> Result {
     let mut harness = Harness::new(App::new("home").with::<House>())?;
-    let reason = "the key `k\u{fffd}che` has a character that is not UTF-8";
-    assert_says(&failure(harness.publish("house/a", b"[{\"k\xfcche\": 21.5}]")), reason);
-    assert_says(&failure(harness.request("/home/house/a/heat", "{\"k\u{fffd}che\": 21.5}")), reason);
+    assert_says(&failure(harness.publish("house/a", b"[{\"k\xfcche\": 21.5}]")), r"`k\xfcche` is not UTF-8");
+    assert_says(&failure(harness.publish("house/a", b"[{\"b\xfcro\": 19}]")), r"`b\xfcro` is not UTF-8");
 
-    harness.publish("house/a", b"[{\"b\xfcro\": 19}]")?;
-    harness.publish("house/a", b"[{\"k\xc3\xbcche\": 21.5, \"k\xf6che\": 2}]")?;
+    harness.publish("house/a", r#"[{"küche": 21.5}]"#)?;
     assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
     Ok(())
 }
@@ -183,18 +182,18 @@ fn a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it() -> Result {
 fn the_name_of_a_variant_counts_as_a_text() -> Result {
     let mut harness = Harness::new(App::new("home").with::<House>())?;
     let refused = harness.publish("house/a", b"[{\"mode\": \"\xf6ko\"}]");
-    assert_says(&failure(refused), "`\u{fffd}ko` has a character that is not UTF-8");
+    assert_says(&failure(refused), r#"["not UTF-8",[246,107,111]]"#);
     Ok(())
 }
 
 #[test]
 fn a_text_that_is_not_utf_8_is_refused_in_a_request_and_for_a_settable_field() -> Result {
     let mut harness = Harness::new(App::new("home").with::<House>())?;
-    let refused = harness.request("/home/house/a/heat", "{\"unit\": \"\u{fffd}C\"}");
-    assert_says(&failure(refused), "`\u{fffd}C` has a character that is not UTF-8");
+    let refused = harness.request("/home/house/a/heat", r#"{"unit": ["not UTF-8", [176, 67]]}"#);
+    assert_says(&failure(refused), r#"["not UTF-8",[176,67]]"#);
 
     let refused = harness.publish("house/a/rooms/set", b"[\"K\xfcche\"]");
-    assert_says(&failure(refused), "`K\u{fffd}che` has a character that is not UTF-8");
+    assert_says(&failure(refused), r#"["not UTF-8",[75,252,99,104,101]]"#);
     Ok(())
 }
 
@@ -206,7 +205,7 @@ fn a_text_that_is_not_utf_8_is_refused_in_json_of_a_custom_type() -> Result {
     harness.publish("own/a", r#"["Küche"]"#)?;
 
     let refused = harness.publish("own/a", b"[\"K\xfcche\"]");
-    assert_says(&failure(refused), "`K\u{fffd}che` has a character that is not UTF-8");
+    assert_says(&failure(refused), r#"["not UTF-8",[75,252,99,104,101]]"#);
     Ok(())
 }
 

@@ -379,16 +379,16 @@ fn nan_or_infinity_in_an_answer_reaches_the_continuation_as_a_failure() {
 }
 
 #[test]
-fn a_replaced_character_fails_an_answer_only_if_its_type_takes_that_text() -> Result {
+fn a_text_that_is_not_utf_8_fails_an_answer_only_if_its_type_takes_it() -> Result {
     let mut harness = super::harness::<Poller>();
     harness.send(Poller::of("a").look())?;
-    let ignored = harness.answer("home/relay", "{\"is_on\": true, \"unit\": \"\u{fffd}C\"}")?;
+    let ignored = harness.answer("home/relay", r#"{"is_on": true, "unit": ["not UTF-8", [176]]}"#)?;
     assert_eq!(ignored.published, [("log/a", "true")]);
 
     harness.send(Poller::of("a").look())?;
-    let taken = harness.answer("home/relay", "{\"is_on\": true, \"name\": \"K\u{fffd}che\"}");
+    let taken = harness.answer("home/relay", r#"{"is_on": true, "name": ["not UTF-8", [252]]}"#);
     let reason = taken.unwrap_err().to_string();
-    assert!(reason.contains("`K\u{fffd}che` is not UTF-8"), "{reason}");
+    assert!(reason.contains(r#"["not UTF-8",[252]]"#), "{reason}");
     Ok(())
 }
 

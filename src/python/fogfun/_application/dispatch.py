@@ -30,7 +30,6 @@ from .._classes.inputs import Kind
 from .._classes.members import Members
 from .._classes.methods import CALL, Method
 from .._classes.topics import match_topic
-from .._codecs.garbled import has_replacement
 from .._codecs.packing import unpack
 from .._questions.answers import TYPES, Answers, reply_with
 from .._questions.asking import ASKING, QUESTION
@@ -254,8 +253,7 @@ class Dispatcher:
 
 def _pass_record(method: Method, instance: Any, context: Any, captures: dict[str, str] | None = None) -> Any:
     reader = method.reader
-    exact = None if reader.exact is str and has_replacement(context.argument) else reader.exact
-    if exact and type(payload := unpack(context.argument)) is exact:
+    if reader.exact and type(payload := unpack(context.argument)) is reader.exact:
         return method.function(instance, payload)
     arguments = reader.read(context, captures)
     if isinstance(arguments, Skipped):

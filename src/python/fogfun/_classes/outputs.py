@@ -15,7 +15,6 @@ from .._calls.effects import egress_head
 from .._calls.sending import send_egress
 from .._codecs.answers import AnswerCodecs
 from .._codecs.codec import ANY, Codec, Shape
-from .._codecs.garbled import TextCheckingCodecs, checking_answers
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import FORMATS, Packer, payload_format, unpack
 from .._codecs.stored import StoredCodecs
@@ -233,9 +232,6 @@ class Egress:
         self.answer_codec = None if self._answer is None else answers.of(self._answer)
         format = payload_format(self.answer_codec) if self.answer_codec else "text"
         self.answer_format = "text" if format == "number" else format
-        if self.answer_codec and format == "json":
-            checker = TextCheckingCodecs(self.place.globals, localise).of(self._answer)
-            self.answer_codec = checking_answers(self.answer_codec, checker)
 
     def publisher(self) -> Callable[..., None]:
         if self._answer is not None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from functools import cached_property
 from inspect import Parameter
 from typing import Any, Sequence
 
@@ -13,8 +12,7 @@ from .._calls.errors import Refuse, Reject, Skipped
 from .._calls.headers import find_header
 from .._codecs.annotations import Attribute, Attributes, add_attribute
 from .._codecs.codec import Codec, Mismatch, Missing, convert, from_text
-from .._codecs.garbled import Garbled, TextCheckingCodecs, has_replacement
-from .._codecs.keys import explain, warn
+from .._codecs.keys import KeyReader, explain, warn
 from .._codecs.models import Invalid
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import payload_format, unpack
@@ -27,22 +25,19 @@ from .topics import placeholders
 class RecordReader:
     """Fills each parameter of a method with a capture, a JSON field or the whole payload."""
 
-    _codecs_type = OutsideCodecs
-
     def __init__(
         self, title: str, name: str, parameters: list[Parameter], names: dict[str, Any], marks: Sequence[Mark]
     ) -> None:
         """`title` and `name` are those of the method, and `names` are its globals."""
         self._title = title
         self._name = name
-        self._signature = (parameters, names, marks)
         self._is_request = any(mark.kind == "request" for mark in marks)
         self._payload: Attribute | None = None
         self._fields: Attributes = {}
         self._captures: Attributes = {}
-        self._keys = self._codecs_type.key_reader_type(title, self._fields)
+        self._keys = KeyReader(title, self._fields)
         topics = [placeholders(mark.keys["topic"]) for mark in marks if mark.kind == "topic"]
-        codecs = self._codecs_type(names, localise)
+        codecs = OutsideCodecs(names, localise)
         for parameter in parameters:
             self._add(parameter, codecs.of(annotation_of(parameter)), topics)
         is_simple = len(parameters) == 1 and not self._is_request
@@ -112,14 +107,6 @@ class RecordReader:
 
     def read(self, context: CallContext, captures: dict[str, str] | None = None) -> dict[str, Any] | Skipped:
         """`captures` replace those in the record's headers."""
-        reader = self._text_checker if has_replacement(context.argument) else self
-        return reader._read(context, captures)
-
-    @cached_property
-    def _text_checker(self) -> RecordReader:
-        return _TextCheckingReader(self._title, self._name, *self._signature)
-
-    def _read(self, context: CallContext, captures: dict[str, str] | None) -> dict[str, Any] | Skipped:
         payload = unpack(context.argument) if self._fields or self._payload else None
         try:
             arguments = self._keys.read(payload if isinstance(payload, dict) else {}) if self._fields else {}
@@ -134,8 +121,6 @@ class RecordReader:
             return self._skip(context, explain(missing))
         except Mismatch as mismatch:
             return self._refuse(context, payload, mismatch)
-        except Garbled as garbled:
-            raise self._error_type(context)(f"{self._title}: {garbled}") from None
         return arguments
 
     def _add_captures(
@@ -175,10 +160,6 @@ class RecordReader:
     def _error_type(self, context: CallContext) -> type[Reject]:
         """A client that waits learns of its own mistake, so the operator needs no dead letter."""
         return Refuse if self._is_request and has_waiting_client(context) else Reject
-
-
-class _TextCheckingReader(RecordReader):
-    _codecs_type = TextCheckingCodecs
 
 
 def _may_mean_field(mismatch: Mismatch, content: bytes) -> bool:

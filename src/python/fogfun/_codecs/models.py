@@ -111,7 +111,9 @@ def _reasons(error: Any) -> str:
 def _reason(error: dict[str, Any]) -> str:
     """The error of a validator of the whole model has no field."""
     field = ".".join(map(str, error["loc"]))
-    return f"`{field}`: {error['msg']}" if field else str(error["msg"])
+    # The node makes a list of a text that is not UTF-8.
+    found = f", but is {error['input']!r:.80}" if isinstance(error.get("input"), list) else ""
+    return f"`{field}`: {error['msg']}{found}" if field else f"{error['msg']}{found}"
 
 
 class StrictCodecs(StoredCodecs):

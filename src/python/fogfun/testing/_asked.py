@@ -23,7 +23,7 @@ from ._clock import Address, Clock, Timer
 from ._module import Module
 
 # A text is matched too, so that these words stay as they are within it.
-_TEXT_OR_NOT_FINITE = re.compile(r'("(?:\\.|[^"\\])*")|[+-]?(?:nan|infinity|inf)\b', re.IGNORECASE)
+_TEXT_OR_NOT_FINITE = re.compile(rb'("(?:\\.|[^"\\])*")|[+-]?(?:nan|infinity|inf)\b', re.IGNORECASE)
 
 
 def take_question(clock: Clock, module: Module | None, asker: Address, sent: Any) -> None:
@@ -108,13 +108,22 @@ def _response(answer: Any, format: str | None) -> dict[str, Any]:
 
 def _corrected_json(body: bytes) -> bytes:
     """Reads invalid UTF-8 and NaN as the node does. A body that is still no JSON stays as it is."""
-    text = body.decode("utf-8-sig", "replace")
-    text = _TEXT_OR_NOT_FINITE.sub(lambda found: found[1] or "null", text)
+    corrected = _TEXT_OR_NOT_FINITE.sub(_corrected_part, re.sub(b"^\\xef\\xbb\\xbf", b"", body))
     try:
-        json.loads(text)
+        json.loads(corrected.decode())
     except ValueError:
         return body
-    return text.encode()
+    return corrected
+
+
+def _corrected_part(found: re.Match[bytes]) -> bytes:
+    if not found[1]:
+        return b"null"
+    try:
+        found[1].decode()
+    except UnicodeDecodeError:
+        return message_json(["not UTF-8", list(found[1][1:-1])])
+    return found[1]
 
 
 def _answer(asker: Address, content: dict[str, Any]) -> Message:

@@ -59,8 +59,8 @@ class Reading(unittest.TestCase):
     def test_bytes_that_are_not_utf_8_refuse_only_a_text_that_the_method_takes(self) -> None:
         payload = b'{"value": 21, "unit": "\xb0C", "PM2.5": 8, "state": "\xe4", "all": ["a", "\xfc"]}'
         self.check("*, value: int", (payload, "21"))
-        self.check("value: dict", (b'{"unit": "\xb0C"}', "{'unit': '\ufffdC'}"))
-        self.check("value: dict", (b'{"Au\xdfen": 3}', "{'Au\ufffden': 3}"))
+        self.check("value: dict", (b'{"unit": "\xb0C"}', "{'unit': ['not UTF-8', [176, 67]]}"))
+        self.check("*, value: str", ({"value": "its own \ufffd"}, "its own \ufffd"))
         self.check("value: str", ("its own \ufffd", "its own \ufffd"))
         for parameter in [
             "*, value: int, unit: str",
@@ -69,25 +69,13 @@ class Reading(unittest.TestCase):
             "*, value: int, unit: Literal['°C', '°F']",
             "value: Dust",
         ]:
-            with self.subTest(parameter), self.assertRaisesRegex(Reject, r"\?.* is not UTF-8: let the"):
+            with self.subTest(parameter), self.assertRaisesRegex(Reject, r"but is \['not UTF-8', \["):
                 harness_with(parameter).publish("in/x/hall", payload)
 
-    def test_a_key_that_is_not_utf_8_is_refused_only_if_the_method_wants_it(self) -> None:
-        rooms = ("#DEFINITIONS", "@dataclass\nclass Rooms:\n    küche: float = -1.0")
-        for parameter, payload in [
-            ("*, value: int = 0, küche: float = -1.0", b'{"k\xfcche": 21.5}'),
-            ("*, value: Annotated[float, Key('küche')]", b'{"k\xfcche": 21.5}'),
-            ("value: Rooms", b'{"k\xfcche": 21.5}'),
-            ("*, value: Union[int, List[Rooms]]", b'{"value": [{"k\xfcche": 21.5}]}'),
-        ]:
-            with self.subTest(parameter), self.assertRaisesRegex(Reject, r"the key 'k\?che' has a character"):
-                harness_with(parameter, rooms).publish("in/x/hall", payload)
-
-        self.check(
-            "*, value: Annotated[float, Key('küche')] = -1.0",
-            (b'{"b\xfcro": 19}', "-1.0"),
-            (b'{"k\xc3\xbcche": 21.5, "k\xf6che": 2}', "21.5"),
-        )
+    def test_a_key_that_is_not_utf_8_refuses_its_record(self) -> None:
+        for parameter in ["*, value: int = 0, küche: float = -1.0", "*, value: int = 0", "value: dict"]:
+            with self.subTest(parameter), self.assertRaisesRegex(ValueError, r"`k\\xfcche` is not UTF-8"):
+                harness_with(parameter).publish("in/x/hall", b'{"k\xfcche": 21.5}')
 
     def test_a_text_that_is_not_utf_8_is_refused_in_json_of_any_type(self) -> None:
         members = (
@@ -102,13 +90,13 @@ class Reading(unittest.TestCase):
             harness._call(message, (CLIENT, "client") if headers else None, encode_headers(headers))
 
         for typename in ["fogfun.types/json", "application/json", "home/reading"]:
-            with self.subTest(typename), self.assertRaisesRegex(Refuse, "a character that is not UTF-8"):
-                send(typename, '{"unit": "\ufffdC"}', ("method", "heat"))
+            with self.subTest(typename), self.assertRaisesRegex(Refuse, "not UTF-8"):
+                send(typename, '{"unit": ["not UTF-8", [176, 67]]}', ("method", "heat"))
 
             # After its first text, a method gets a whole payload by a shorter way.
             send(typename, '"K"')
-            with self.subTest(typename), self.assertRaisesRegex(Reject, "a character that is not UTF-8"):
-                send(typename, '"\ufffdC"')
+            with self.subTest(typename), self.assertRaisesRegex(Reject, "not UTF-8"):
+                send(typename, '["not UTF-8", [176, 67]]')
 
     def test_bytes_are_base64_where_a_key_says_so(self) -> None:
         rows = [({"data": "AAAA"}, r"b'\x00\x00\x00'"), ({"data": "-_8"}, r"b'\xfb\xff'")]

@@ -124,17 +124,13 @@ class Models(unittest.TestCase):
     def test_aliases_and_validators_apply_from_a_payload_to_a_result(self) -> None:
         self.assertEqual(published(harness().publish("air/a", SENT)), VALIDATED)
 
-    def test_a_key_that_is_not_utf_8_is_refused_only_if_the_model_wants_it(self) -> None:
-        models = (
-            "class Floor(pydantic.BaseModel):\n    küche: float = -1\n"
-            "class House(pydantic.BaseModel):\n    floors: List[Floor] = pydantic.Field([], alias='Böden')\n"
-        )
-        edits = [("BY_KIND =", f"{models}BY_KIND ="), ("air: Air", "air: House")]
+    def test_a_text_that_is_not_utf_8_is_refused_only_if_the_model_takes_it(self) -> None:
+        model = "class House(pydantic.BaseModel):\n    name: str = ''\n"
+        edits = [("BY_KIND =", f"{model}BY_KIND ="), ("air: Air", "air: House")]
         house = harness(*edits, ("self.result(air)", "pass"))
-        for payload in [b'{"B\xf6den": []}', b'{"B\xc3\xb6den": [{"k\xfcche": 21.5}]}']:
-            with self.subTest(payload), self.assertRaisesRegex(Reject, "the key .* is not UTF-8"):
-                house.publish("air/a", payload)
-        house.publish("air/a", b'{"B\xc3\xb6den": [{"b\xfcro": 19}]}')
+        with self.assertRaisesRegex(Reject, r"`name`.*but is \['not UTF-8', \[75, 252"):
+            house.publish("air/a", b'{"name": "K\xfcche"}')
+        house.publish("air/a", b'{"room": "K\xfcche"}')
 
     def test_a_model_can_be_part_of_another_type(self) -> None:
         for parameter, payload, expected in [

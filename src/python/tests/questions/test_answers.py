@@ -179,10 +179,10 @@ class OfServices(unittest.TestCase):
         def paid(hint: str, body: bytes) -> str:
             return self.paid(body, ("answer=str", f"answer={hint!r}"), ("answer: str", f"answer: {hint}"))
 
-        refused = r"Failed.*'K\?che' is not UTF-8: ask for `bytes`.*rejected=False, status=200"
+        refused = r"Failed.*not UTF-8.*rejected=False, status=200"
         self.assertRegex(paid("list[str]", b'["K\xfcche"]'), refused)
         self.assertRegex(paid("dict[str, int]", b'{"K\xfcche": 1}'), refused)
-        self.assertEqual(paid("dict", b'{"unit": "\xb0C"}'), "{'unit': '\ufffdC'}")
+        self.assertEqual(paid("dict", b'{"unit": "\xb0C"}'), "{'unit': ['not UTF-8', [176, 67]]}")
         self.assertEqual(paid("str", "its own \ufffd".encode()), "'its own \ufffd'")
 
     def test_bytes_and_texts_arrive_as_they_are_and_an_empty_body_is_none(self) -> None:
