@@ -30,6 +30,8 @@ pub(super) struct EpochTracker {
     is_awaited_for_result: bool,
     /// Bytes that the working epoch's frame will carry and that are not in the builder yet.
     dirty_bytes: usize,
+    /// How much this worker has added to the log since the last fold.
+    unfolded_bytes: usize,
     bytes_max: usize,
     in_flight: Option<UncommittedEpoch>,
     committed: Epoch,
@@ -117,6 +119,10 @@ impl EpochTracker {
         self.folded < self.committed
     }
 
+    pub(super) fn unfolded_bytes(&self) -> usize {
+        self.unfolded_bytes
+    }
+
     pub(super) fn first_effect(&self) -> Option<Instant> {
         self.first_effect
     }
@@ -198,6 +204,7 @@ impl EpochTracker {
         for group in counters.iter() {
             frame.put(&Key::Counter { group }, |out| encode_counter(arrivals[group.index()], out));
         }
+        self.unfolded_bytes += frame.byte_count();
         *is_complete = true;
         let mut sections = Vec::with_capacity(frame.finished_bytes_max());
         frame.finish(&mut sections);
@@ -216,5 +223,6 @@ impl EpochTracker {
 
     pub(super) fn fold(&mut self, epoch: Epoch) {
         self.folded = epoch;
+        self.unfolded_bytes = 0;
     }
 }

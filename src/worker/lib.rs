@@ -587,7 +587,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     self.expiry.hurry(now);
                 }
             }
-            Broadcast::DiskFree { bytes } => self.connectors.on_disk_free(bytes),
+            Broadcast::DiskFree { bytes } => {
+                self.connectors.on_disk_free(bytes);
+                self.account.set_disk_free(bytes / self.config.placement.worker_count() as u64);
+            }
             Broadcast::Intake { worker, is_closed } => self.connectors.on_intake(now, worker, is_closed),
             Broadcast::NotFolded => self.account.fold_failed(),
             Broadcast::GiveWay(connector, until) => self.give_way(now, connector, until),

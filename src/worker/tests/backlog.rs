@@ -133,6 +133,23 @@ fn backlogs_leave_as_much_of_the_disk_free_as_they_take() {
 }
 
 #[test]
+fn a_small_disk_closes_the_intake_and_folds_the_log_before_waiting_messages_fill_it() {
+    for (free_bytes, is_small) in [(8 << 20, true), (64 << 20, false)] {
+        let limits = WorkerLimits { memory_bytes: 64 << 20, ..limits() };
+        let mut bench = Bench::new(1, limits, module(|_, _| Ok(())));
+        bench.tell(0, WorkerInput::Broadcast(Broadcast::DiskFree { bytes: free_bytes }));
+        for _ in 0..30 {
+            bench.send(&address("test/a", "1"), "x".repeat(100_000).as_str());
+        }
+        bench.commit();
+        assert_eq!((bench.workers[0].account.is_intake_open(), bench.fold_wanted), (!is_small, is_small));
+
+        bench.live();
+        assert!(bench.workers[0].account.is_intake_open());
+    }
+}
+
+#[test]
 fn the_backlog_of_a_connected_broker_may_grow_beyond_the_memory() {
     let mut bench = bench(1, u64::MAX);
     publish(&mut bench, 100, "");
