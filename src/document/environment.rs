@@ -34,9 +34,9 @@ pub(crate) fn substitute(
     Ok(result)
 }
 
-/// Returns the name of the variable, if the text is nothing but that variable.
-pub(crate) fn whole_variable(text: &str) -> Option<&str> {
-    let inside = text.strip_prefix("${")?.strip_suffix('}').filter(|inside| !inside.contains('}'))?;
+/// Returns the name of the variable with which the text begins.
+pub(crate) fn leading_variable(text: &str) -> Option<&str> {
+    let (inside, _) = text.strip_prefix("${")?.split_once('}')?;
     Some(inside.split_once(":-").map_or(inside, |(name, _)| name))
 }
 

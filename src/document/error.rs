@@ -163,8 +163,8 @@ pub struct ErrorCollector {
     pub playground_address: Option<String>,
     /// The values of the environment variables that the file uses. They may be secrets.
     pub variables: Vec<String>,
-    /// The place of each value that is nothing but one variable, and that variable's name.
-    pub whole_variables: Vec<(Span, String)>,
+    /// The place of each value that begins with a variable, and that variable's name.
+    pub leading_variables: Vec<(Span, String)>,
 }
 
 impl ErrorCollector {
@@ -177,7 +177,7 @@ impl ErrorCollector {
             time_zone: None,
             playground_address: None,
             variables: Vec::new(),
-            whole_variables: Vec::new(),
+            leading_variables: Vec::new(),
         }
     }
 

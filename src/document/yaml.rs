@@ -15,7 +15,7 @@ use fogfun_core::limits::{MODULE_BYTES_MAX, MODULE_DEPTH_MAX, MODULE_NODES_MAX, 
 use fogfun_core::value::text::{NotUtf8, SAVE_AS_UTF_8, check_no_nul};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
-use super::environment::{substitute, whole_variable};
+use super::environment::{leading_variable, substitute};
 use super::error::{ErrorCollector, Span, without_url_password};
 use super::lookalikes;
 
@@ -387,8 +387,8 @@ impl TreeBuilder<'_> {
             Some(environment) if !is_key => environment,
             _ => return Value::Text(text.to_owned()),
         };
-        if let Some(name) = whole_variable(text) {
-            self.errors.whole_variables.push((place, name.to_owned()));
+        if let Some(name) = leading_variable(text) {
+            self.errors.leading_variables.push((place, name.to_owned()));
         }
         match substitute(text, environment) {
             Ok(text) => Value::Text(text),

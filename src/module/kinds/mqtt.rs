@@ -99,9 +99,9 @@ pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<Topic
     template.map_err(|error| errors.add(node.place, format!("`{text}`: {error}"), None)).ok()
 }
 
-/// Returns the name of the variable that is this whole value, if that name says that it is a URL.
+/// Returns the name of the variable with which this value begins, if that name says that it is a URL.
 fn url_variable(node: &Yaml, errors: &ErrorCollector) -> Option<String> {
-    let (_, name) = errors.whole_variables.iter().find(|(place, _)| *place == node.place)?;
+    let (_, name) = errors.leading_variables.iter().find(|(place, _)| *place == node.place)?;
     name.to_ascii_uppercase().ends_with("URL").then(|| name.clone())
 }
 

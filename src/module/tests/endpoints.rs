@@ -410,7 +410,11 @@ fn a_variable_that_is_named_as_a_url_is_no_topic() {
             .map(drop)
             .map_err(|errors| errors.to_string())
     };
-    for (topic, name) in [("${NOTIFY_URL}", "`NOTIFY_URL`"), ("${UNSET_URL:-ntfy.sh/hush}", "`UNSET_URL`")] {
+    for (topic, name) in [
+        ("${NOTIFY_URL}", "`NOTIFY_URL`"),
+        ("${NOTIFY_URL}/a", "`NOTIFY_URL`"),
+        ("${UNSET_URL:-ntfy.sh/hush}", "`UNSET_URL`"),
+    ] {
         let said = read(topic).unwrap_err();
         assert!(said.contains(name) && said.contains("https://") && !said.contains("hush"), "{said}");
     }

@@ -27,7 +27,7 @@ from .deliveries import Deliverer, Delivery, Receiver, declare_receiver, is_exce
 from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
-from .topics import expand, fill, is_url_variable, leading_variable, placeholders
+from .topics import expand, fill, leading_variable, placeholders, url_variable
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -199,7 +199,7 @@ class Egress:
         self._expanded = expand(to)
         # The variable that would decide may be missing in a test. Only a URL can have these keys.
         has_keys_of_url = any(keys[key] is not None for key in _KEYS_OF_URL)
-        is_unset_url = self._expanded.startswith("${") and (has_keys_of_url or is_url_variable(to))
+        is_unset_url = self._expanded.startswith("${") and (has_keys_of_url or bool(url_variable(to)))
         self._is_http = "://" in self._expanded or is_unset_url
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         self._parameters = Parameters(to, keys["headers"]) if self._is_http or not to else None
@@ -214,6 +214,11 @@ class Egress:
             raise self.place.error("the topic or URL of this output is empty")
         if type is None and answer is None and not (self._is_http and keys["method"]):
             raise self.place.error(f"an output needs the type of its values, as in `Output({to!r}, str)`")
+        if not self._is_http and (variable := url_variable(to)):
+            raise self.place.error(
+                f"the value of `{variable}` does not begin with `http://` or `https://`, so it would be"
+                " published as a topic: add the scheme. If it is a topic, rename the variable"
+            )
         if answer is not None and to and not self._is_http:
             raise self.place.error(
                 "only a web service or a function has an `answer`. Receive a device's answer with `@on`"

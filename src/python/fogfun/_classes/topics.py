@@ -26,10 +26,10 @@ def leading_variable(text: str) -> str | None:
     return variable[1] if variable else None
 
 
-def is_url_variable(text: str) -> bool:
-    """Whether the text is nothing but a variable whose name says that it is a URL."""
-    variable = _VARIABLE.fullmatch(text)
-    return variable is not None and variable[1].upper().endswith("URL")
+def url_variable(text: str) -> str | None:
+    """Returns the name of the variable with which the text begins, if that name says that it is a URL."""
+    name = leading_variable(text)
+    return name if name and name.upper().endswith("URL") else None
 
 
 def fill(topic: str, values: Mapping[str, object]) -> str:

@@ -43,10 +43,11 @@ class Variables(unittest.TestCase):
             application('Output("${TARGET}", str, retain=True)')
 
     def test_a_url_without_its_scheme_is_refused_and_not_quoted(self):
-        with patch.dict(os.environ, NOTIFY_URL="ntfy.sh/hush"), self.assertRaises(Exception) as refusal:
-            Harness(application('Output("${NOTIFY_URL}", str)'))
-        self.assertIn("`NOTIFY_URL` does not begin with", str(refusal.exception))
-        self.assertNotIn("hush", str(refusal.exception))
+        for rest in ["", "/message", "/{room}"]:
+            with patch.dict(os.environ, NOTIFY_URL="ntfy.sh/hush"), self.assertRaises(Exception) as refusal:
+                application(f'Output("${{NOTIFY_URL}}{rest}", str)')
+            self.assertIn("`NOTIFY_URL` does not begin with", str(refusal.exception))
+            self.assertNotIn("hush", str(refusal.exception))
 
     def test_a_test_runs_without_the_variable(self):
         for output, keywords, topic in [
