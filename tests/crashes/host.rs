@@ -322,9 +322,11 @@ fn an_idle_node_writes_nothing() {
     let path = format!("/proc/{}/io", rig.node.pid().unwrap());
     let written = || {
         let text = std::fs::read_to_string(&path).unwrap();
-        let is_of_writes =
-            |line: &&str| ["wchar", "syscw", "write_bytes"].iter().any(|name| line.starts_with(name));
-        text.lines().filter(is_of_writes).collect::<Vec<_>>().join(" ")
+        let number = |name| -> u64 {
+            text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap()
+        };
+        // The thread that measures the free space wakes the others, each with 8 bytes to an eventfd.
+        (number("wchar:").wrapping_sub(8 * number("syscw:")), number("write_bytes:"))
     };
     let before = written();
     std::thread::sleep(Duration::from_secs(5));
