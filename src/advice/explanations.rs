@@ -540,7 +540,7 @@ explain! {
             "The node has begun a new session at a broker. The text says what that means for records.";
         BacklogReconnect =>
             "The node has reconnected after a backlog with QoS 0 records, in case the broker is a Mosquitto \
-             with `queue_qos0_messages`. No record with QoS 1 or 2 is lost.";
+             with `queue_qos0_messages`. That is normal at any broker, and loses no record with QoS 1 or 2.";
         GuardHit, GivenAgain, RetainedAgain =>
             "The broker repeated a record, and the node ignored the duplicate.";
         PacketIdReused,

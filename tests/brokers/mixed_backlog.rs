@@ -23,7 +23,7 @@ spec:
   topics: [{topic: 'in/{id}', format: text, targets: [counting/count]}]
 ---
 kind: fogfun.mqtt.v1/egress
-spec: {id: counting/out, address: 'mqtt://127.0.0.1:PORT', topic: 'out/{id}', format: text, qos: 0}
+spec: {id: counting/out, address: 'mqtt://127.0.0.1:PORT', topic: 'out/{caller.id}', format: text, qos: 0}
 ";
 const BY_QOS: [Qos; 3] = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
 

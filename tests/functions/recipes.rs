@@ -94,8 +94,11 @@ fn check_finds_nothing_in_any_recipe() {
     for title in titles {
         let node = node(title);
         let mut check = std::process::Command::new(env!("CARGO_BIN_EXE_fogfun"));
-        check.env("PATH", &path).env("PYTHONPATH", PYTHON_MODULE);
-        let output = check.arg("check").arg(node.module_path()).output().unwrap();
+        check.env("PATH", &path).env("PYTHONPATH", PYTHON_MODULE).arg("check").arg(node.module_path());
+        let needs_token = code(title).contains("HA_TOKEN");
+        assert_eq!(check.env_remove("HA_TOKEN").output().unwrap().status.success(), !needs_token, "{title}");
+
+        let output = check.env("HA_TOKEN", "token").output().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() && !said.contains("help:"), "{title}: {said}");
     }

@@ -148,12 +148,8 @@ fn the_doctor_takes_module_and_variables_from_the_running_node() {
 #[test]
 fn the_doctor_tells_a_tuned_mosquitto_from_one_as_installed() {
     for (tuning, verdict, words) in [
-        (Tuning::Tuned, "ok", &["mosquitto version"][..]),
-        (
-            Tuning::Stock,
-            "warn",
-            &["allows only 20 messages in flight", "drops what devices publish with QoS 0"],
-        ),
+        (Tuning::Tuned, "ok", ["mosquitto version"]),
+        (Tuning::Stock, "warn", ["allows only 20 messages in flight"]),
     ] {
         let Some(broker) = Mosquitto::start(tuning) else { return };
         let node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module_yaml::quiet(broker.port), &[]);

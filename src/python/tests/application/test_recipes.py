@@ -83,10 +83,7 @@ class Recipes(unittest.TestCase):
         with harness.downtime(60):
             self.assertEqual(harness.publish("contacts/hall", "open").asked, [])
 
-    def test_the_rest_api_needs_its_token_and_repeats_no_failed_script(self) -> None:
-        with patch.dict(os.environ), self.assertRaisesRegex(Exception, "`HA_TOKEN` is not set"):
-            os.environ.pop("HA_TOKEN", None)
-            harness_of(REST_API)
+    def test_the_rest_api_repeats_no_failed_script(self) -> None:
         self.assertRegex(wiring(load(block(REST_API, "python")), "app.py"), r"refused: \[401, ?500\]")
 
     def test_energy_adds_up_until_midnight(self):
