@@ -208,19 +208,19 @@ def either(options: list[Codec]) -> str:
 def choice(values: dict[Any, Any]) -> Codec:
     """`values` maps each plain form to its value."""
 
-    def look_up(table: dict[Any, Any], key: Any) -> Any:
+    def look_up(table: dict[Any, Any], key: Any, given: Any) -> Any:
         try:
             return table[key]
         except (KeyError, TypeError):
-            raise Mismatch(" or ".join(map(repr, table)), key) from None
+            raise Mismatch(" or ".join(map(repr, table)), given) from None
 
     plains = {value: plain for plain, value in values.items()}
     return Codec(
         " or ".join(map(repr, values)),
         ("choice", *values),
         _common({type(plain) for plain in values}),
-        lambda plain: look_up(values, _with_tuples(plain) if type(plain) is list else plain),
-        lambda value: look_up(plains, value),
+        lambda plain: look_up(values, _with_tuples(plain) if type(plain) is list else plain, plain),
+        lambda value: look_up(plains, value, value),
     )
 
 

@@ -56,7 +56,7 @@ class Pipe:
                     f"{self._process.args[0]} does not answer the harness. That command is probably older"
                     " than this Python module: update it, or set FOGFUN to a newer one"
                 ) from None
-        if "error" in answer:
+        if isinstance(answer, dict) and "error" in answer:
             raise ValueError(answer["error"])
         return answer
 

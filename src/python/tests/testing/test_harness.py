@@ -215,7 +215,7 @@ class Command(unittest.TestCase):
 
     def test_a_record_has_the_id_and_the_value_that_a_node_finds(self) -> None:
         harness = self.harness("id: '{x}-{/on}', messageId: {property: n, scope: topic}")
-        effects = harness.publish("in/a", '{"on": true, "level": nan}')
+        effects = harness.publish("in/a", '{"on": true, "level": nan}', properties=[("n", "1")])
         self.assertEqual(effects.published, [("a-true", {"on": True, "level": None})])
         self.assertEqual(harness.publish("log", " 7 ", key="k").published, [("k", 7.0)])
 
