@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{Class, Field, Kind, ObjectRequest};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::jiff::Timestamp;
@@ -87,7 +88,12 @@ impl<'a> RowReader<'a> {
     }
 
     fn rows_of(&self, entries: &[StateEntry]) -> Vec<Row> {
-        entries.chunk_by(|one, other| one.id == other.id).map(|of_id| self.row_of(of_id)).collect()
+        let has_object = |of_id: &&[StateEntry]| of_id.iter().any(|entry| entry.name != ended::STATE);
+        entries
+            .chunk_by(|one, other| one.id == other.id)
+            .filter(has_object)
+            .map(|of_id| self.row_of(of_id))
+            .collect()
     }
 
     fn row_of(&self, entries: &[StateEntry]) -> Row {

@@ -1,7 +1,7 @@
 //! Formats values for the HTTP API and for `state`: as text where possible, and also as JSON if they parse.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::{AdminValue, questions, windows};
+use fogfun_core::admin::{AdminValue, ended, questions};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::epoch::utc;
@@ -26,7 +26,7 @@ pub fn shown(value: &AdminValue) -> Value {
     if value.typename == CALL_TYPENAME {
         shown["call"] = call_text(&bytes).into();
     }
-    if let Some(words) = windows::text(&value.typename, &bytes, &utc) {
+    if let Some(words) = ended::text(&value.typename, &bytes, &utc) {
         shown["call"] = words.into();
     }
     if let Some(words) = questions::text(&value.typename, &bytes) {

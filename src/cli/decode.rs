@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::value::name_of_unit;
-use fogfun_core::admin::{AdminValue, questions, windows};
+use fogfun_core::admin::{AdminValue, ended, questions};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::value::Value;
@@ -13,7 +13,7 @@ use super::span;
 /// Like [`show`], but the state of an aggregation over time windows is summarised in words.
 pub(super) fn tell(value: &AdminValue) -> String {
     let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
-    windows::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))
+    ended::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))
 }
 
 /// Like [`show`], but a message without content, such as a unit struct, is shown as the name of its type.

@@ -36,6 +36,8 @@ impl ClusterCapabilities {
 pub enum DataFeature {
     /// The hash of the last counted record in a list of message ids.
     CountedArguments = 16,
+    /// The state `_ended`, the messages of ended objects, and the token `fogfun.end`.
+    Endings,
     /// A new feature goes before this variant.
     End,
 }

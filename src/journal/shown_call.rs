@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, questions, windows,
@@ -163,8 +164,13 @@ impl CallFormatter {
 fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
     match before.zip(after) {
         Some((before, after))
-            if ![windows::STATE_TYPENAME, questions::STATE_TYPENAME, questions::TASKS_TYPENAME]
-                .contains(&&*after.typename) =>
+            if ![
+                windows::STATE_TYPENAME,
+                questions::STATE_TYPENAME,
+                questions::TASKS_TYPENAME,
+                ended::TYPENAME,
+            ]
+            .contains(&&*after.typename) =>
         {
             let [before, after] = [before, after].map(|state| text_of(&state.typename, &state.value));
             fields::changed(before.as_bytes(), after.as_bytes())

@@ -39,6 +39,7 @@ pub fn state(item: TokenStream) -> TokenStream {
 /// | `#[on_request]` | for `POST /NAMESPACE/NAME/ID/METHOD` |
 /// | `#[on_window(Self::HOURS)]` | for each of these windows when it closes |
 /// | `#[on_message]` | for each value that names no method |
+/// | `#[on_forget]` | once after `cx.forget()`, when the last continuation and the last window have run |
 /// | `#[then]` | with the answer to a question |
 /// | `#[stored("remind")]` | under this stored name, after a rename |
 ///

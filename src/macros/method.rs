@@ -37,15 +37,19 @@ enum ParameterRole {
 impl<'a> Method<'a> {
     /// Parses a method and removes its attributes. Returns `None` for a plain function without `self`.
     pub(crate) fn read(function: &'a mut ImplItemFn, own: &'a Type) -> Result<Option<Self>> {
-        let [topics, schedules, requests, messages, windows, thens] =
-            ["on", "on_schedule", "on_request", "on_message", "on_window", "then"]
+        let [topics, schedules, requests, messages, forgets, windows, thens] =
+            ["on", "on_schedule", "on_request", "on_message", "on_forget", "on_window", "then"]
                 .map(|name| take(&mut function.attrs, name));
         let stored = stored_name(&mut function.attrs, &function.sig.ident)?;
 
         let mut inputs = Vec::new();
-        for (kind, attributes) in
-            [("Topic", &topics), ("Schedule", &schedules), ("Request", &requests), ("Message", &messages)]
-        {
+        for (kind, attributes) in [
+            ("Topic", &topics),
+            ("Schedule", &schedules),
+            ("Request", &requests),
+            ("Message", &messages),
+            ("Forget", &forgets),
+        ] {
             for attribute in attributes {
                 inputs.push(input(kind, attribute)?);
             }

@@ -91,6 +91,7 @@ pub enum InputKind {
     Schedule(Value),
     Request,
     Message,
+    Forget,
 }
 
 pub struct Parameter {
@@ -292,6 +293,10 @@ impl Method {
 
     pub(crate) fn takes_any_message(&self) -> bool {
         self.inputs.iter().any(|input| matches!(input.kind, InputKind::Message))
+    }
+
+    pub(crate) fn is_last(&self) -> bool {
+        self.inputs.iter().any(|input| matches!(input.kind, InputKind::Forget))
     }
 
     /// Whether another object, and so an operator, can call it: it takes no answer, tick or window.

@@ -255,9 +255,9 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
         Reply(None)
     }
 
-    /// Reports this object's open windows when the method has returned, and then removes it: its fields, own
-    /// timers and open questions. Its retained topics are cleared, and its entities leave Home Assistant. A
-    /// later record creates a new object.
+    /// Ends this object when the method has returned. Its timers, tables, topics and entities go, and the
+    /// next record creates a new object. Its continuations, its open windows and at last its `#[on_forget]`
+    /// method still run, on its own fields.
     ///
     /// ```no_run,standalone_crate
     /// # extern crate self as fogfun;

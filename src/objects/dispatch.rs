@@ -8,20 +8,23 @@
 //! | a call with the header `operator` | the one that `fogfun.call` names, or else none: see `built_in` |
 //! | a call from a function or a timer | the one that its value names |
 //! | a question, or a continuation | the asked one, or the one that the question has named |
-//! | an answer, a timeout, or the outcome of a task | none: see `questions` |
+//! | an answer, a timeout, or the outcome of a task | the continuation, if that closes the question |
 //! | a message of windows | the one with `#[on_window]` |
-//! | a removal that follows closed windows | `forget`: see `removals` |
+//! | a message of an ended object | that of a window, a continuation, or `#[on_forget]`: see `endings` |
 //! | any other | the one with `#[on_message]` |
 //!
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
 //! chooses a method.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{
     ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
 };
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
+use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::removals::{Removal, is_last_window};
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
@@ -39,12 +42,13 @@ use crate::call::StoredCall;
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
+use crate::endings::{self, Entered, Guest};
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
+use crate::former_removals::{Rest, end_or_remove, follow_windows};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
-use crate::removals::{RemovalTime, follow_windows, forget_message, handle_removal, remove};
 use crate::served_class::ServedClass;
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
@@ -54,6 +58,14 @@ pub(crate) struct MethodDispatcher {
     run: RunFn,
     snapshot: FieldsSnapshot,
     buffer: Vec<u8>,
+    life: Life,
+}
+
+/// Whether the running call is on the id's present object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Life {
+    Present,
+    Ended { may_ask: bool },
 }
 
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.
@@ -64,13 +76,14 @@ type HandlerResult = Result<(), NoResultReason>;
 pub(crate) struct MethodCall<'a, 'c> {
     served: &'a ServedClass,
     index: usize,
+    life: Life,
     snapshot: &'a mut FieldsSnapshot,
     arguments: Arguments<'a>,
     effects: UntypedContext<'a, 'c>,
 }
 
 pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
-    let MethodCall { served, index, snapshot, mut arguments, effects } = call;
+    let MethodCall { served, index, life, snapshot, mut arguments, effects } = call;
     let method = &served.class.methods[index];
     let assigned = arguments.assigned_field();
     let access = match method.is_mutating || assigned.is_some() {
@@ -89,7 +102,7 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     if arguments.is_empty_text() && !cx.effects.context.has_effects() {
         snapshot.skip_if_unchanged(&mut object);
     }
-    finish(served, snapshot, &mut object, cx.effects, called)
+    finish(served, snapshot, &mut object, cx.effects, called, life)
 }
 
 fn finish(
@@ -98,6 +111,7 @@ fn finish(
     object: &mut dyn State,
     effects: UntypedContext<'_, '_>,
     called: Called,
+    life: Life,
 ) -> HandlerResult {
     let UntypedContext { context, reply, fault, is_forgotten, .. } = effects;
     if let Some(fault) = fault {
@@ -111,11 +125,22 @@ fn finish(
         (Err(stop), _) => return Err(stop),
     };
 
-    // The methods of the last windows need the fields, but must not show a removed object's defaults.
-    if is_last_window(context) || is_forgotten && remove(context, served)? == RemovalTime::Later {
+    if life == (Life::Ended { may_ask: false }) && questions::has_asked(context) {
+        return Err(NoResultReason::Fault(FunctionError::terminal(
+            "this object has ended, but asks again and again. Set a field before `forget()`, and let the \
+             continuation check it before it asks",
+        )));
+    }
+
+    if life != Life::Present || is_last_window(context) {
         snapshot.store_changes(context, &served.fields, object)?;
     } else if !is_forgotten {
         snapshot.store(context, &served.fields, object)?;
+    } else {
+        if endings::has_more_to_do(context, served)? {
+            snapshot.store_changes(context, &served.fields, object)?;
+        }
+        end_or_remove(context, served)?;
     }
     outcome
 }
@@ -154,20 +179,33 @@ impl From<FunctionError> for NoResultReason {
 
 impl StatefulFunction for MethodDispatcher {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
-        match self.route(context, message) {
-            Ok(()) | Err(NoResultReason::NoCall) => Ok(()),
-            Err(NoResultReason::Error(error) | NoResultReason::Fault(error)) => Err(error),
-            Err(NoResultReason::Skipped(reason)) => {
-                context.note_skipped(reason);
-                Ok(())
-            }
+        let result = self.route(context, message);
+        settle(context, result)
+    }
+}
+
+/// A skipped message keeps its effects.
+fn settle(context: &mut Context<'_>, result: HandlerResult) -> Result<(), FunctionError> {
+    match result {
+        Ok(()) | Err(NoResultReason::NoCall) => Ok(()),
+        Err(NoResultReason::Error(error) | NoResultReason::Fault(error)) => Err(error),
+        Err(NoResultReason::Skipped(reason)) => {
+            context.note_skipped(reason);
+            Ok(())
         }
     }
 }
 
 impl MethodDispatcher {
     pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: RunFn) -> Self {
-        Self { served, egresses, run, snapshot: FieldsSnapshot::default(), buffer: Vec::new() }
+        Self {
+            served,
+            egresses,
+            run,
+            snapshot: FieldsSnapshot::default(),
+            buffer: Vec::new(),
+            life: Life::Present,
+        }
     }
 
     fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -262,27 +300,91 @@ impl MethodDispatcher {
         message: &TypedValue,
     ) -> HandlerResult {
         match message.typename.as_str() {
-            ANSWER_TYPENAME => Ok(questions::on_answer(context, caller, message)?),
+            ANSWER_TYPENAME => {
+                self.close(context, message, |context| questions::on_answer(context, caller, message))
+            }
             _ if caller.function_type().namespace() == RESERVED_NAMESPACE => self.on_other(context, message),
             CALL_TYPENAME => self.on_call(context, message),
             QUESTION_TYPENAME => self.on_question(context, caller, message),
-            TIMEOUT_TYPENAME => Ok(questions::on_timeout(context, message)?),
+            TIMEOUT_TYPENAME => {
+                self.close(context, message, |context| questions::on_timeout(context, message))
+            }
             CONTINUATION_TYPENAME => self.on_continuation(context, message),
             WINDOWS_TYPENAME => self.on_windows(context, message),
+            ended::TYPENAME if caller == context.self_address() => self.on_ended(context, message),
             _ => match message.get::<OperationResult>() {
                 Ok(result) if result.request.typename == TASK_TYPENAME => {
-                    Ok(questions::on_outcome(context, result)?)
+                    self.close(context, message, |context| questions::on_outcome(context, result))
                 }
                 _ => self.on_other(context, message),
             },
         }
     }
 
+    /// Lets `take` handle an answer or a timeout on the object that has asked, and runs the continuations of
+    /// the questions that it closes. As messages, they could come behind the end of their object.
+    fn close(
+        &mut self,
+        context: &mut Context<'_>,
+        message: &TypedValue,
+        take: impl FnOnce(&mut Context<'_>) -> Result<Vec<StoredQuestion>, FunctionError>,
+    ) -> HandlerResult {
+        let asker = Entered::for_ticket(context, || questions::listed_name(message))?;
+        self.on_object(context, asker, |this, context| {
+            for question in take(context)? {
+                let continuation = question.continuation()?;
+                let checkpoint = context.checkpoint();
+                let run = AssertUnwindSafe(|| this.on_continuation(context, &continuation));
+                if !catch_unwind(run).is_ok_and(|result| settle(context, result).is_ok()) {
+                    context.restore(checkpoint);
+                    context.send(context.self_address().clone(), continuation)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs `call` on an ended object, or else on the present one.
+    fn on_object(
+        &mut self,
+        context: &mut Context<'_>,
+        ended: Option<Entered>,
+        call: impl FnOnce(&mut Self, &mut Context<'_>) -> HandlerResult,
+    ) -> HandlerResult {
+        let Some(ended) = ended else { return call(self, context) };
+        let life = Life::Ended { may_ask: ended.may_ask() };
+        let mut on_ended = Self { life, ..Self::new(self.served.clone(), self.egresses.clone(), self.run) };
+        Ok(ended.run(context, &self.served, |context| {
+            let result = call(&mut on_ended, context);
+            settle(context, result)
+        })?)
+    }
+
+    fn on_ended(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
+        let Some((ended, guest)) = Entered::for_message(context, &self.served, message)? else {
+            return Ok(());
+        };
+        self.on_object(context, Some(ended), |this, context| match (guest, this.served.last_method()) {
+            (Guest::Message(step), _) if is_closed_window(&step) => this.run_window(context, &step),
+            (Guest::Message(step), _) => this.on_continuation(context, &step),
+            (Guest::LastMethod, Some(index)) => this.run_last_method(context, index, message),
+            (Guest::LastMethod | Guest::Nothing, _) => Ok(()),
+        })
+    }
+
+    fn run_last_method(
+        &mut self,
+        context: &mut Context<'_>,
+        index: usize,
+        message: &TypedValue,
+    ) -> HandlerResult {
+        self.call(context, index, message, ArgumentSource::Call(&StoredCall::default(), None), None)
+    }
+
     fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let call: StoredCall = parse(message)?;
-        if call.is_removal()
-            && handle_removal(context, &self.served, call.key.as_deref())? == RemovalTime::Later
-        {
+        let key = call.key.as_deref().unwrap_or_default();
+        if call.is_removal() && endings::postpone_removal(context, &self.served, key)? {
             return Ok(());
         }
         self.run_call(context, message, &call)
@@ -298,10 +400,7 @@ impl MethodDispatcher {
             (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
-            (Err(_), "forget") => {
-                remove(context, &self.served)?;
-                Ok(())
-            }
+            (Err(_), "forget") => Ok(end_or_remove(context, &self.served)?),
             (Err(_), "_expired") => {
                 Err(NoResultReason::Skipped("the fields of an object in Rust do not expire".to_owned()))
             }
@@ -397,10 +496,13 @@ impl MethodDispatcher {
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let mut question: StoredQuestion = parse(message)?;
         if let Some(ticket) = question.ticket.take() {
-            return Ok(questions::on_carried_timeout(context, &ticket, &question)?);
+            return self.close(context, message, |context| {
+                questions::on_carried_timeout(context, &ticket, question)
+            });
         }
 
         let StoredQuestion { then, answers, reply, .. } = question;
+        let checkpoint = reply.as_ref().map(|_| context.checkpoint());
         let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {
@@ -410,13 +512,13 @@ impl MethodDispatcher {
                 Ok(reply.send_refusal(context, &error.to_string())?)
             }
             (Err(NoResultReason::Error(error)), Some(reply)) if error.is_terminal() => {
-                if reply.is_client() {
+                if let Some(checkpoint) = checkpoint.filter(|_| reply.is_client()) {
                     // An HTTP client is not told the reason. So run the continuation again without a caller,
                     // to record the error as a dead letter.
-                    context.forget_effects();
+                    context.restore(checkpoint);
                     let mut open: StoredQuestion = parse(message)?;
                     open.reply = None;
-                    open.send_continuation(context)?;
+                    context.send(context.self_address().clone(), open.continuation()?)?;
                 }
                 Ok(reply.send_failure(context, &error.to_string(), false)?)
             }
@@ -426,13 +528,22 @@ impl MethodDispatcher {
 
     fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         if let Some(removal) = Removal::from_message(message) {
-            if !follow_windows(context, &self.served, removal)? {
-                return Ok(());
-            }
-            let forget = forget_message("")?;
-            return self.run_call(context, &forget, &parse(&forget)?);
+            return match follow_windows(context, &self.served, removal)? {
+                Rest::Nothing => Ok(()),
+                Rest::Forget(forget) => self.run_call(context, &forget, &parse(&forget)?),
+                Rest::LastMethod(index) => {
+                    self.run_last_method(context, index, message)?;
+                    Ok(self.served.forget(context)?)
+                }
+            };
         }
 
+        let may_be_late = !context.is_on_node() && is_closed_window(message);
+        let ended = if may_be_late { Entered::for_late_window(context)? } else { None };
+        self.on_object(context, ended, |this, context| this.run_window(context, message))
+    }
+
+    fn run_window(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let state = windows_of(message)?;
         let index = self.position(|method| method.windows() == Some(&state)).ok_or_else(|| {
             FunctionError::terminal(format!(
@@ -474,7 +585,7 @@ impl MethodDispatcher {
         source: ArgumentSource<'_>,
         reply: Option<ReplyTo>,
     ) -> HandlerResult {
-        let Self { served, egresses, run, snapshot, buffer } = self;
+        let Self { served, egresses, run, snapshot, buffer, life } = self;
         let method = &served.class.methods[index];
         if let ArgumentSource::Call(call, answers) = &source
             && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
@@ -484,7 +595,7 @@ impl MethodDispatcher {
         let arguments = Arguments::new(served, method, source, reply.is_some());
         let effects =
             UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
-        run(MethodCall { served, index, snapshot, arguments, effects })
+        run(MethodCall { served, index, life: *life, snapshot, arguments, effects })
     }
 
     fn position(&self, is_it: impl Fn(&Method) -> bool) -> Option<usize> {

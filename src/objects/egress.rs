@@ -2,6 +2,8 @@
 
 use std::any::TypeId;
 
+use fogfun_core::Context;
+use fogfun_core::admin::objects::FORGET_TYPENAME;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::value::HttpRequest;
 use fogfun_core::value::json::JSON_TYPENAME;
@@ -122,6 +124,11 @@ impl Egress {
     pub(crate) fn is_kept(&self) -> bool {
         let is_retained = self.destination.is_retained || self.keys["retain"] == true;
         self.topic().is_some() && (is_retained || !self.entities.is_empty())
+    }
+
+    /// Clears the retained topic of the calling object, and withdraws its entities.
+    pub(crate) fn clear(&self, context: &mut Context<'_>) -> Result {
+        context.egress(&self.id, TypedValue { typename: FORGET_TYPENAME.into(), ..TypedValue::default() })
     }
 
     /// Converts a JSON value of the object `id` to the message for this egress, with its placeholders filled.

@@ -120,18 +120,18 @@ impl FieldsSnapshot {
         let is_created = self.access == FieldAccessMode::Change && is_new;
         let wants_default =
             |field: &StoredField| !field.is_none_absent && (is_created || field.egress.is_some());
-        self.store_fields(context, fields, object, wants_default)?;
+        self.store_fields(context, fields, object, wants_default, true)?;
         if is_new { announce_controls(context, fields) } else { Ok(()) }
     }
 
-    /// Stores and publishes only the changed fields, for an object whose removal is under way.
+    /// Stores only the changed fields, and publishes none, for an object that ends.
     pub(crate) fn store_changes(
         &mut self,
         context: &mut Context<'_>,
         fields: &[StoredField],
         object: &mut dyn State,
     ) -> Result {
-        self.store_fields(context, fields, object, |_| false)
+        self.store_fields(context, fields, object, |_| false, false)
     }
 
     fn store_fields(
@@ -140,6 +140,7 @@ impl FieldsSnapshot {
         fields: &[StoredField],
         object: &mut dyn State,
         wants_default: impl Fn(&StoredField) -> bool,
+        publishes: bool,
     ) -> Result {
         let start = self.json.len();
         for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
@@ -153,7 +154,9 @@ impl FieldsSnapshot {
             let json = &self.json[start..];
             if needs_default || *json != self.json[before.json.clone()] {
                 context.store(&field.state, field.stored_form(slot, json)?)?;
-                field.publish(context, json)?;
+                if publishes {
+                    field.publish(context, json)?;
+                }
             }
         }
         Ok(())

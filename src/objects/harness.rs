@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use fogfun_core::admin::carried;
-use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TOKEN};
+use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::admin::questions::TOKEN_PREFIX;
-use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::id::SeenMessageIds;
@@ -343,12 +343,13 @@ impl Harness {
         if let Some(function) = self.functions.get_mut(function_type) {
             function.invoke(&mut context.with_clock(clock).on_node(), argument)?;
         }
+        state.apply_removal(&effects);
         state.apply(&effects.mutations);
         Ok(effects)
     }
 
     fn apply(&mut self, sender: &Address, effects: of_call::Effects) -> Result {
-        let is_own_window = |it: &Message| it.target == *sender && is_closed_window(&it.argument);
+        let is_own_window = |it: &Message| it.target == *sender && overtakes(&it.argument);
         let must_overtake =
             effects.messages.iter().any(is_own_window) && self.messages.iter().any(|it| it.target == *sender);
         self.messages.extend(effects.messages);
@@ -375,10 +376,10 @@ impl Harness {
     fn apply_delayed(&mut self, sender: &Address, effect: DelayedEffect) -> Result {
         let is_of_sender =
             |timer: &Timer| timer.message.caller.as_ref().is_some_and(|it| it.id() == sender.id());
-        if effect.token() == Some(FORGET_TOKEN) {
-            self.states.remove(sender);
-            self.timers
-                .retain(|it| it.message.target != *sender || it.message.caller.as_ref() != Some(sender));
+        if effect.is_removal() {
+            let is_own =
+                |it: &Timer| it.message.target == *sender && it.message.caller.as_ref() == Some(sender);
+            self.timers.retain(|it| !is_own(it) || !effect.removes(it.token.as_deref()));
         } else if effect.token().is_some() {
             self.timers.retain(|timer| timer.token.as_deref() != effect.token() || !is_of_sender(timer));
         }

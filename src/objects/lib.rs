@@ -43,9 +43,11 @@ pub mod edits;
 mod egress;
 #[doc(hidden)]
 mod encoding;
+mod endings;
 #[doc(hidden)]
 pub mod examples;
 mod fields;
+mod former_removals;
 mod harness;
 mod lenient;
 mod message_ids;
@@ -56,7 +58,6 @@ mod receivers;
 #[doc(hidden)]
 pub mod refresh;
 mod rejection;
-mod removals;
 mod served_class;
 mod shape;
 mod warnings;

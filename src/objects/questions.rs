@@ -6,12 +6,13 @@
 //! ask ─────────────────── question ───────────► the method, the request of an egress, or the task
 //! is the ticket open? ◄─── answer ───────────── what it returns, or why it is rejected
 //! is the ticket open? ◄─── timeout (a timer)
-//! the last answer closes the ticket ─── continuation (to itself) ───► the `#[then]` method
+//! the last answer closes the ticket, and the `#[then]` method runs
+//! if that fails: ─── continuation (to itself) ───► attempts and a dead letter, as for any message
 //! ```
 //! Invariants:
 //! - One call sends a question, sets its timer, and stores its ticket.
-//! - Only the call that closes a ticket sends its continuation. So the continuation runs exactly once, and if
-//!   it fails, no timeout overtakes it.
+//! - Only the call that closes a ticket runs or sends its continuation. So that runs exactly once, and
+//!   if it fails, no timeout overtakes it.
 //! - An answer for which the state has no room is stored as a failure, and does not become a dead letter.
 //!
 //! docs/internals/protocols/questions.md describes the formats and the possible orders of events.
@@ -23,8 +24,9 @@ mod open_questions;
 mod tasks;
 mod types;
 
-pub(crate) use answers::{on_answer, on_carried_timeout, on_outcome, on_timeout};
-pub(crate) use asking::{Question, ask};
+pub(crate) use answers::{listed_name, on_answer, on_carried_timeout, on_outcome, on_timeout};
+pub(crate) use asking::{Question, ask, has_asked, is_timeout};
+pub(crate) use carried::open_tickets;
 pub(crate) use open_questions::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
 pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};
 pub use types::{Answer, Ask};

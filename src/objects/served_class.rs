@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fogfun_core::admin::objects::{FORGET_TOKEN, FORGET_TYPENAME};
+use fogfun_core::admin::ended;
+use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
-use fogfun_core::{Context, TypedValue};
+use fogfun_core::{Context, TypeName};
 use serde_json::Value;
 use smol_str::SmolStr;
 
@@ -112,7 +113,7 @@ impl ServedClass {
         let Class { methods, windows, .. } = &self.class;
         let of_fields = self.fields.iter().map(|field| (field.declared.state, field.declared.place));
         let of_windows = methods.iter().filter_map(|method| Some((method.windows()?, method.place)));
-        let mut states = BTreeSet::from([QUESTIONS_STATE, TASKS_STATE]);
+        let mut states = BTreeSet::from([QUESTIONS_STATE, TASKS_STATE, ended::STATE]);
         for (state, place) in of_fields.chain(of_windows) {
             if !(1..=STATE_NAME_BYTES_MAX).contains(&state.len()) {
                 mistakes.push(format!("{place}: a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"));
@@ -127,6 +128,9 @@ impl ServedClass {
         }
         for method in methods.iter().filter(|method| method.takes_any_message()).skip(1) {
             mistakes.push(format!("{}: only one method can have `#[on_message]`", method.place));
+        }
+        for method in methods.iter().filter(|method| method.is_last()).skip(1) {
+            mistakes.push(format!("{}: only one method can have `#[on_forget]`", method.place));
         }
         for constant in
             windows.iter().filter(|it| methods.iter().all(|method| method.windows() != Some(it.state)))
@@ -144,15 +148,15 @@ impl ServedClass {
     /// The egresses whose retained messages or Home Assistant entities belong to this id alone.
     pub(crate) fn own_egresses(&self, id: Option<&str>) -> impl Iterator<Item = &Egress> {
         let is_only_object = id.is_some() && id == self.class.id.as_deref();
-        let is_of_field =
-            |egress: &Egress| self.fields.iter().any(|it| it.egress.as_ref() == Some(&egress.id));
         self.class.egresses.iter().filter(move |egress| {
             let has_id = egress.topic().is_some_and(|topic| topic.contains("{id}"));
-            egress.is_kept() && egress.levels.is_empty() && (has_id || is_only_object && is_of_field(egress))
+            egress.is_kept()
+                && egress.levels.is_empty()
+                && (has_id || is_only_object && self.is_of_field(&egress.id))
         })
     }
 
-    fn states(&self) -> impl Iterator<Item = SmolStr> {
+    pub(crate) fn states(&self) -> impl Iterator<Item = SmolStr> {
         let others =
             self.class.methods.iter().filter_map(Method::windows).chain([QUESTIONS_STATE, TASKS_STATE]);
         self.fields.iter().map(|field| field.state.clone()).chain(others.map(SmolStr::new_static))
@@ -173,9 +177,16 @@ impl ServedClass {
         Ok(false)
     }
 
-    /// Removes the object at once, after all else that its call has done.
-    /// docs/internals/protocols/objects.md has the steps.
+    /// Removes the object and the ended objects of its id at once, and reports nothing.
     pub(crate) fn forget(&self, context: &mut Context<'_>) -> Result {
+        if context.stored(&SmolStr::new_static(ended::STATE), |_| ())?.is_some() {
+            context.store(&SmolStr::new_static(ended::STATE), None)?;
+        }
+        self.free_id(context, FORGET_TOKEN)
+    }
+
+    /// Deletes the object's states, topics and timers. docs/internals/protocols/objects.md has the steps.
+    pub(crate) fn free_id(&self, context: &mut Context<'_>, token: &str) -> Result {
         for state in self.states() {
             context.store(&state, None)?;
         }
@@ -183,12 +194,29 @@ impl ServedClass {
             context.clear_entries(&table.state)?;
         }
         for egress in self.own_egresses(Some(context.self_address().id())) {
-            context.egress(
-                &egress.id,
-                TypedValue { typename: FORGET_TYPENAME.into(), ..TypedValue::default() },
-            )?;
+            egress.clear(context)?;
+            // What the call has published to a plain output stays on its topic.
+            if egress.entities.is_empty() && !self.is_of_field(&egress.id) {
+                context.move_record_first();
+            }
         }
-        context.cancel(FORGET_TOKEN)
+        context.cancel(token)
+    }
+
+    pub(crate) fn is_of_field(&self, egress: &TypeName) -> bool {
+        self.fields.iter().any(|field| field.egress.as_ref() == Some(egress))
+    }
+
+    /// The index of the method with `#[on_forget]`.
+    pub(crate) fn last_method(&self) -> Option<usize> {
+        self.class.methods.iter().position(Method::is_last)
+    }
+
+    /// The states of the windows. The shortest close first at an ending, since they may add to others.
+    pub(crate) fn windows_by_size(&self) -> Vec<&'static str> {
+        let mut windows: Vec<_> = self.class.methods.iter().filter_map(Method::declared_windows).collect();
+        windows.sort_by_key(|windows| windows.size_ms);
+        windows.iter().map(|windows| windows.state).collect()
     }
 }
 
@@ -214,6 +242,9 @@ fn mistake_of(method: &Method) -> Option<String> {
     let takes_records = method.topics().next().is_some() || method.takes_any_message();
     let payloads: Vec<&str> = method.payloads().map(|parameter| parameter.name).collect();
 
+    if method.is_last() && (method.inputs.len() > 1 || !method.parameters.is_empty()) {
+        return Some("has `#[on_forget]`, so it can have no parameter and no other input".to_owned());
+    }
     if takes_records && payloads.len() > 1 {
         return Some(format!(
             "has the parameters `{}`, but only one can take the payload. Any other must have the name of a \

@@ -109,7 +109,7 @@ impl ModuleYamlBuilder {
             InputKind::Request => {
                 self.requests.push((json!(format!("{}/{}", class.function_type, method.stored)), place))
             }
-            InputKind::Message => {}
+            InputKind::Message | InputKind::Forget => {}
         }
     }
 

@@ -38,3 +38,8 @@ pub use run::{Outcome, Run, RunFailure};
 mod effort;
 #[cfg(test)]
 mod tests;
+
+// A workload declares objects, whose macros name `fogfun::TypeName` and `fogfun::objects`.
+extern crate self as fogfun;
+use fogfun_core::TypeName;
+use fogfun_objects as objects;

@@ -16,6 +16,7 @@
 //! | a cancelled timer never fires | a door publishes only the timer that it has set last |
 //! | closed windows come first | a meter has got each window once and in order before its next reading |
 //! | a question has one answer | each ticket is published once, with what the server has done |
+//! | a session that ends is billed | each session has one bill, with all its answers and windows |
 //! | a database gets each result once | a table with a unique key has 1, 2, 3 … of every id |
 //! | no duration ends early | a timer's result, or the loss of a state, comes after its time |
 //! | each tick counts once | every tick follows the one before by its period, and none comes early |
@@ -52,6 +53,7 @@ mod order;
 mod questions;
 mod readings;
 mod schedules;
+mod sessions;
 mod sick;
 mod sizes;
 mod slow_peers;
@@ -102,10 +104,12 @@ pub enum Workload {
     SlowPeers,
     /// Questions to a function of the application, and their answers.
     AskedFunctions,
+    /// Sessions that end with open questions and windows.
+    Sessions,
 }
 
 impl Workload {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -127,6 +131,7 @@ impl Workload {
         Self::Database,
         Self::SlowPeers,
         Self::AskedFunctions,
+        Self::Sessions,
     ];
 
     pub fn name(self) -> &'static str {
@@ -152,6 +157,7 @@ impl Workload {
             Self::Database => "database",
             Self::SlowPeers => "slow-peers",
             Self::AskedFunctions => "asked-functions",
+            Self::Sessions => "sessions",
         }
     }
 
@@ -165,7 +171,7 @@ impl Workload {
             Self::Counting => 150,
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
-            Self::SlowPeers | Self::AskedFunctions => 40,
+            Self::SlowPeers | Self::AskedFunctions | Self::Sessions => 40,
             Self::Growth | Self::Damage => 100,
             Self::Order | Self::Database => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
@@ -276,6 +282,7 @@ impl SimulationCase {
             Workload::Http => http::run(self, recorder),
             Workload::Questions => questions::of_service(self, recorder),
             Workload::AskedFunctions => questions::of_function(self, recorder),
+            Workload::Sessions => sessions::run(self, recorder),
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
             Workload::Bursts => bursts::run(self, recorder),

@@ -27,7 +27,6 @@ use fogfun_core::watch::QueueTrend;
 use foldhash::fast::FixedState;
 use loads::{FunctionLoadIndex, FunctionLoads};
 use migration_pause::{MigrationPause, RenameRedirections};
-pub(crate) use timers::is_forget;
 
 use super::mailbox::{Mailbox, WaitingMessage};
 use super::states::StateCache;

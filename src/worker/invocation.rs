@@ -30,6 +30,7 @@ pub(super) struct Invocation<'a> {
     message_hash: u64,
     function: FunctionIndex,
     is_timed: bool,
+    has_endings: bool,
 }
 
 pub(super) enum FunctionExit {
@@ -53,9 +54,10 @@ impl<'a> Invocation<'a> {
         envelope: &'a Envelope,
         function: FunctionIndex,
         is_timed: bool,
+        has_endings: bool,
     ) -> Self {
         let message_hash = envelope_hash(envelope);
-        Self { now, address, address_hash, envelope, message_hash, function, is_timed }
+        Self { now, address, address_hash, envelope, message_hash, function, is_timed, has_endings }
     }
 
     /// Whether this message has crashed the process too often.
@@ -98,7 +100,8 @@ impl<'a> Invocation<'a> {
         let headers = envelope.headers.as_deref();
         let context =
             Context::new(address, caller, headers, now.as_millis(), effects, &mut view, application);
-        let mut context = context.with_clock(clock).with_sizes(config.limits.sizes).on_node();
+        let context = context.with_clock(clock).with_sizes(config.limits.sizes);
+        let mut context = context.on_node().with_endings(self.has_endings);
 
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, &envelope.value)));
         let completion = match result {

@@ -5,7 +5,7 @@
 //! memory account are discarded, and the address waits.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::admin::ended::overtakes;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::{DeadLetterReason, FAILURE_TYPENAME, REPLY_TYPE};
@@ -147,7 +147,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
-        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
+        let has_endings = self.connectors.has_endings();
+        let invocation =
+            Invocation::new(now, address, *hash, envelope, function_index, is_timed, has_endings);
         if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }
@@ -276,7 +278,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.instances.at(index).mailbox.forget_first();
         }
 
-        let must_overtake = effects.messages.iter().any(|message| is_closed_window(&message.argument))
+        let must_overtake = effects.messages.iter().any(|message| overtakes(&message.argument))
             && !self.instances.at(index).mailbox.is_empty();
         for message in effects.messages.drain(..) {
             let SendOutcome { is_here, to } = self.forward(now, group, message);

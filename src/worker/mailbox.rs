@@ -16,7 +16,7 @@ use std::num::NonZeroU64;
 use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
-use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::admin::ended::overtakes;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -55,7 +55,7 @@ pub(crate) struct SpilledRange {
 
 impl Mailbox {
     pub(crate) fn push(&mut self, waiting: WaitingMessage) {
-        if is_closed_window(&waiting.envelope.value) {
+        if overtakes(&waiting.envelope.value) {
             self.change_windows(|windows| windows.add(waiting.arrival));
         }
 
@@ -110,7 +110,7 @@ impl Mailbox {
     /// because these messages may still cancel that timer. Closed windows share no batch with other
     /// messages, which they may overtake. An operator's call travels alone, because it is not retried.
     pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {
-        let is_window = |it: &WaitingMessage| self.windows.is_some() && is_closed_window(&it.envelope.value);
+        let is_window = |it: &WaitingMessage| self.windows.is_some() && overtakes(&it.envelope.value);
         let first = self.leading().front();
         let is_of_windows = first.is_some_and(is_window);
         let is_alone = self.begins_with_operator_call();
@@ -618,7 +618,7 @@ fn windows_in(
 ) -> impl Iterator<Item = WaitingMessage> {
     let position = |arrival| part.partition_point(|waiting| waiting.arrival < arrival);
     let messages = part.range(position(arrivals.start)..position(arrivals.end));
-    messages.filter(|waiting| is_closed_window(&waiting.envelope.value)).cloned()
+    messages.filter(|waiting| overtakes(&waiting.envelope.value)).cloned()
 }
 
 fn put(

@@ -1,10 +1,11 @@
 //! Removes all that an id has stored, and cancels single timers.
 //!
-//! A function removes itself by cancelling the token `fogfun.forget`. An operator can also remove an id
-//! directly. Either way its states and its own timers go in one epoch. Timers between two addresses stay,
-//! since the other may rely on them.
+//! A function removes itself by cancelling the token `fogfun.forget`, or `fogfun.end` if ended objects
+//! remain. An operator can also remove an id directly. Either way its states and its own timers go in one
+//! epoch. Timers between two addresses stay, since the other may rely on them.
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use fogfun_core::remote::method;
@@ -14,7 +15,7 @@ use fogfun_core::value::Address;
 use super::admin::StateSearch;
 use super::delayed::{DelayedMessage, TimerKey, Timers};
 use super::epochs::EpochTracker;
-use super::instances::{InstanceIndex, is_forget};
+use super::instances::InstanceIndex;
 use super::storage::Storage;
 use super::task_error::TaskError;
 use super::{InvocationMonitor, Worker};
@@ -31,9 +32,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         index: InstanceIndex,
         effects: &mut Effects,
     ) -> Result<FoundTimers, TaskError> {
-        match effects.delayed.iter().rposition(is_forget) {
-            Some(position) => self.complete_removal(now, index, effects, position),
-            None => Ok(Vec::new()),
+        if effects.delayed.iter().any(DelayedEffect::is_removal) {
+            self.complete_removal(now, index, effects)
+        } else {
+            Ok(Vec::new())
         }
     }
 
@@ -43,19 +45,36 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
         effects: &mut Effects,
-        position: usize,
     ) -> Result<FoundTimers, TaskError> {
         let address = self.instances.at(index).address.clone();
-        let is_own = |it: &mut DelayedEffect| matches!(it, DelayedEffect::Send { message, .. } if message.target == address);
-        effects.delayed.extract_if(..position, is_own).for_each(drop);
+        // Going backwards, this is the removal that cancels the most of what precedes it.
+        let mut widest: Option<DelayedEffect> = None;
+        effects.delayed.reverse();
+        effects.delayed.retain(|effect| match effect {
+            DelayedEffect::Send { message, token, .. } => {
+                message.target != address || widest.as_ref().is_none_or(|it| !it.removes(token.as_deref()))
+            }
+            DelayedEffect::Cancel { token } => {
+                if token == FORGET_TOKEN || effect.is_removal() && widest.is_none() {
+                    widest = Some(effect.clone());
+                }
+                true
+            }
+        });
+        effects.delayed.reverse();
+        let Some(removal) = widest else { return Ok(Vec::new()) };
+
         // Search for the stored states, because the function does not know those that an earlier version
         // wrote.
         for name in StateSearch::new(now, &self.storage, &self.instances).state_names(&address)? {
-            if effects.mutations.iter().all(|mutation| mutation.name != name) {
+            if removal.clears(&name) && effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
         }
-        Ok(self.timers.own_timers(&address, &self.storage)?)
+
+        let mut timers = self.timers.own_timers(&address, &self.storage)?;
+        timers.retain(|(_, timer)| removal.removes(timer.token.as_deref()));
+        Ok(timers)
     }
 
     /// Removes an id's data without calling its function. Returns the number of removed states and timers.

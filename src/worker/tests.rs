@@ -12,6 +12,7 @@ mod deduplication;
 mod delayed;
 mod downtime;
 mod draw;
+mod endings;
 mod epochs;
 mod expiry;
 mod failures;

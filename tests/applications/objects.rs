@@ -22,7 +22,8 @@ fn main() -> std::process::ExitCode {
         Ok("visits") => App::new("city").zone("Europe/Berlin").with::<Visit>(),
         Ok("gate") => App::new("city").with::<Gate>(),
         Ok("pump") => App::new("plant").zone("Europe/Berlin").port(port()).with::<Pump>(),
-        Ok("sensor") => App::new("home").with::<Sensor>(),
+        Ok("sensor") => App::new("home").with::<Sensor>().with::<Cart>().with::<Price>(),
+        Ok("cart") => App::new("home").with::<Cart>().with::<Price>(),
         Ok("till") => App::new("shop").port(port()).with::<Till>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
@@ -443,5 +444,63 @@ impl Sensor {
     fn retire(&mut self, cx: &mut Cx<Self>) {
         cx.publish(Self::SAY, "retired");
         cx.forget();
+    }
+}
+
+/// The counterpart of tests/trials/endings/app.py.
+#[derive(Default, State)]
+struct Cart {
+    session: u32,
+    cents: f64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CartStep {
+    verb: String,
+    number: u32,
+}
+
+#[function("home/cart")]
+impl Cart {
+    const BILL: Output<String> = Output::new("bill/{id}");
+    const HOURS: Windows = Windows::tumbling("hours", HOUR);
+
+    #[on("carts", id = "{/cart}")]
+    fn step(&mut self, cx: &mut Cx<Self>, step: CartStep) -> Result {
+        match step.verb.as_str() {
+            "buy" => cx.ask(Price::of("list").of_amount(step.number.into()), HOUR, cx.me().priced()),
+            "use" => Self::HOURS.add(cx, step.number.into())?,
+            _ => {
+                self.session = step.number;
+                cx.forget();
+            }
+        }
+        Ok(())
+    }
+
+    #[on_window(Self::HOURS)]
+    fn hour(&self, cx: &mut Cx<Self>, hour: Window) {
+        cx.ask(Price::of("list").of_amount(hour.value.sum), HOUR, cx.me().priced());
+    }
+
+    #[then]
+    fn priced(&mut self, cents: Answer<f64>) -> Result {
+        self.cents += cents?;
+        Ok(())
+    }
+
+    #[on_forget]
+    fn finish(&self, cx: &mut Cx<Self>) {
+        cx.publish(Self::BILL, format!("{}: {}", self.session, self.cents));
+    }
+}
+
+#[derive(Default, State)]
+struct Price {}
+
+#[function("home/price")]
+impl Price {
+    fn of_amount(&self, amount: f64) -> f64 {
+        amount
     }
 }

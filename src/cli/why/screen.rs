@@ -2,7 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::value::name_of_unit;
-use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::admin::ended;
+use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
 };
@@ -113,6 +114,7 @@ impl EntryFormatter {
         let cancelled = call.cancelled.iter().filter(|token| self.is_full || !is_internal(token));
         lines.extend(cancelled.map(|token| match token.as_str() {
             FORGET_TOKEN => self.line("removed", "the object, with its own timers"),
+            END_TOKEN => self.line("removed", "the object, with its own timers; its last methods will run"),
             _ => self.line("timer cancelled", token),
         }));
         if call.left_out > 0 {
@@ -154,8 +156,9 @@ impl EntryFormatter {
             if fields.len() > FIELDS_SHOWN_MAX {
                 lines.push(self.line(name, "more fields have changed; --full shows the whole values"));
             }
-        } else if let Some(after) =
-            after.as_ref().filter(|it| !self.is_full && it.typename == windows::STATE_TYPENAME)
+        } else if let Some(after) = after
+            .as_ref()
+            .filter(|it| !self.is_full && [windows::STATE_TYPENAME, ended::TYPENAME].contains(&&*it.typename))
         {
             lines.push(self.line(name, &self.shown(after)));
         } else {

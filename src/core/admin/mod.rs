@@ -52,6 +52,7 @@ mod catalogue;
 mod certificates;
 mod counter;
 mod dead_letter_kind;
+pub mod ended;
 mod event_text;
 mod fault_kind;
 mod flink;

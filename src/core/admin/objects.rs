@@ -127,6 +127,8 @@ pub const OBJECT_ANSWER_TYPENAME: &str = "fogfun.types/object-answer";
 /// An object removes itself by cancelling this delayed-message token. The node deletes the timers that the
 /// object has set, and all its states except those that the same call writes.
 pub const FORGET_TOKEN: &str = "fogfun.forget";
+/// Acts as [`FORGET_TOKEN`], but spares the state `_ended` and the timeouts of questions.
+pub const END_TOKEN: &str = "fogfun.end";
 /// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw the topic's Home
 /// Assistant entities.
 pub const FORGET_TYPENAME: &str = "fogfun.types/forget";

@@ -7,6 +7,7 @@ use crate::value::call::text_of_call;
 use crate::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
 use crate::value::request::{HttpRequest, REQUEST_TYPENAME};
 
+pub const STATE: &str = "_questions";
 pub const STATE_TYPENAME: &str = "fogfun.types/questions";
 pub const TASKS_TYPENAME: &str = "fogfun.types/tasks";
 pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";

@@ -11,7 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use prost::Message as _;
 use smol_str::SmolStr;
 
-use crate::admin::windows::is_closed_window;
+use crate::admin::ended::overtakes;
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateValue};
 use crate::function::testing::{AcceptAllDirectory, MemoryState};
 use crate::function::{Context, StatefulFunction};
@@ -118,7 +118,7 @@ impl Endpoint {
             let mut effects = Effects::default();
             let context = Context::new(&target, caller.as_ref(), None, 0, &mut effects, &mut state, &SDK);
             let ran = catch_unwind(AssertUnwindSafe(|| context.run(&mut **function, &argument)));
-            has_closed_window = effects.messages.iter().any(|sent| is_closed_window(&sent.argument));
+            has_closed_window = effects.messages.iter().any(|sent| overtakes(&sent.argument));
             if let Err(error) = ran.map_err(|_| "it panicked".to_owned())? {
                 let error = error.to_string();
                 let is_rejection = error == REJECTS;

@@ -86,13 +86,15 @@ pub struct Context<'a> {
     timer_changes: usize,
     sizes: SizeLimits,
     is_on_node: bool,
+    has_endings: bool,
+    is_of_ended_object: bool,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
     /// Which kind of state (value, table or buffer) the function has used each name for. The function object
     /// lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
     remark: Option<InvocationNote>,
-    /// Whether the message is a closed window that its object's removal follows.
+    /// Whether the message is a closed window that a removal in the way of 0.1.6 follows.
     pub(super) is_last_window: bool,
 }
 
@@ -135,6 +137,8 @@ impl<'a> Context<'a> {
             timer_changes: 0,
             sizes: SizeLimits::DEFAULT,
             is_on_node: false,
+            has_endings: true,
+            is_of_ended_object: false,
             state,
             directory,
             kinds: None,
@@ -190,6 +194,70 @@ impl<'a> Context<'a> {
         self.is_on_node
     }
 
+    /// Declares whether every board knows the state `_ended`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_endings(self, has_endings: bool) -> Self {
+        Self { has_endings, ..self }
+    }
+
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_endings(&self) -> bool {
+        self.has_endings
+    }
+
+    /// Runs a part of this invocation on the states of an ended object. Returns its result and its effects,
+    /// which it leaves to the caller.
+    #[doc(hidden)]
+    pub fn on_other_states<T>(
+        &mut self,
+        state: &mut dyn StateAccess,
+        part: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> (T, Effects) {
+        let mut effects = Effects::default();
+        let Self { self_address, caller, headers, now_ms, directory, sizes, is_on_node, .. } = *self;
+        let mut inner = Context {
+            clock: self.clock.as_ref().map(|clock| CallClock { unix_ms: clock.unix_ms, zone: clock.zone }),
+            wall_time: OnceCell::from(self.wall_time()),
+            sizes,
+            is_on_node,
+            is_of_ended_object: true,
+            ..Context::new(self_address, caller, headers, now_ms, &mut effects, state, directory)
+        };
+        let result = part(&mut inner);
+        self.remark = inner.remark.take();
+        (result, effects)
+    }
+
+    /// Takes over the effects of [`on_other_states`](Self::on_other_states), except its changes of state.
+    #[doc(hidden)]
+    pub fn adopt(&mut self, other: Effects) {
+        self.effects.messages.extend(other.messages);
+        self.effects.delayed.extend(other.delayed);
+        self.effects.egress.extend(other.egress);
+        self.effects.operations.extend(other.operations);
+    }
+
+    /// Returns the effects so far, for [`restore`](Self::restore).
+    #[doc(hidden)]
+    pub fn checkpoint(&self) -> (Effects, usize) {
+        (self.effects.clone(), self.effects_bytes)
+    }
+
+    /// Takes back all effects since a checkpoint.
+    #[doc(hidden)]
+    pub fn restore(&mut self, (effects, bytes): (Effects, usize)) {
+        *self.effects = effects;
+        self.effects_bytes = bytes;
+    }
+
+    /// Moves the latest record for an egress before all others.
+    #[doc(hidden)]
+    pub fn move_record_first(&mut self) {
+        self.effects.egress.rotate_right(1);
+    }
+
     /// In a long loop, drops the timers or cancellations that the latest one repeats. The token must belong
     /// to this function type alone, because a dropped cancellation frees no token.
     #[doc(hidden)]
@@ -223,6 +291,12 @@ impl<'a> Context<'a> {
     /// used it for another kind.
     #[inline]
     pub(super) fn note_kind(&mut self, name: &SmolStr, kind: StateKind) -> Result<(), FunctionError> {
+        if self.is_of_ended_object && !matches!(kind, StateKind::Value) {
+            return Err(FunctionError::terminal(format!(
+                "an ended object has no tables and buffers: copy what its last methods need of `{name}` into a \
+                 field before `forget()`"
+            )));
+        }
         match &mut self.kinds {
             Some(kinds) => kinds.note(name, kind),
             None => Ok(()),
@@ -649,7 +723,8 @@ impl Context<'_> {
     }
 
     /// Takes back the messages that match, so that they can be sent in another form.
-    pub(super) fn take_messages(&mut self, is_taken: impl Fn(&TypedValue) -> bool) -> Vec<TypedValue> {
+    #[doc(hidden)]
+    pub fn take_messages(&mut self, is_taken: impl Fn(&TypedValue) -> bool) -> Vec<TypedValue> {
         let messages = self.effects.messages.extract_if(.., |message| is_taken(&message.argument));
         let taken: Vec<_> = messages.map(|message| message.argument).collect();
         for value in &taken {

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use smol_str::SmolStr;
 
+use crate::admin::ended;
+use crate::admin::objects::{END_TOKEN, FORGET_TOKEN};
+use crate::admin::questions::TOKEN_PREFIX;
 use crate::function::FunctionError;
 use crate::state::base::BaseError;
 pub use crate::state::value::StateValue;
@@ -120,6 +123,25 @@ impl DelayedEffect {
             Self::Send { token, .. } => token.as_deref(),
             Self::Cancel { token } => Some(token),
         }
+    }
+
+    /// Whether a function asks by this effect to delete its id's states and its own timers.
+    #[doc(hidden)]
+    pub fn is_removal(&self) -> bool {
+        matches!(self, Self::Cancel { token } if token == FORGET_TOKEN || token == END_TOKEN)
+    }
+
+    /// Whether this is a removal that deletes the state with this name, unless its call writes that.
+    #[doc(hidden)]
+    pub fn clears(&self, state: &str) -> bool {
+        self.is_removal() && !(state == ended::STATE && self.token() == Some(END_TOKEN))
+    }
+
+    /// Whether this is a removal that cancels the object's own timer with this token.
+    #[doc(hidden)]
+    pub fn removes(&self, timer: Option<&str>) -> bool {
+        let is_timeout = timer.is_some_and(|token| token.starts_with(TOKEN_PREFIX));
+        self.is_removal() && !(is_timeout && self.token() == Some(END_TOKEN))
     }
 }
 

@@ -322,6 +322,11 @@ impl MemoryState {
         self.0.values().all(BTreeMap::is_empty)
     }
 
+    /// Deletes the states that a call's removal of its object deletes on a node.
+    pub fn apply_removal(&mut self, effects: &Effects) {
+        self.0.retain(|name, _| !effects.delayed.iter().any(|effect| effect.clears(name)));
+    }
+
     /// Removes what has expired by `now_ms`.
     pub fn expire(&mut self, now_ms: u64) {
         for entries in self.0.values_mut() {

@@ -4,7 +4,7 @@
 //! InvocationBatchRequest   1000 extension: Extension
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
-//!                          · 8 takes_carried_continuations · 9 takes_short_tickets
+//!                          · 8 takes_carried_continuations · 9 takes_short_tickets · 10 takes_endings
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
@@ -48,6 +48,8 @@ pub struct RequestExtension {
 pub struct StateLimits {
     pub value_bytes: usize,
     pub states_bytes: usize,
+    /// Whether every board knows the state `_ended`.
+    pub takes_endings: bool,
 }
 
 impl RequestExtension {
@@ -89,6 +91,7 @@ impl RequestExtension {
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
         put_bool(TAKES_CARRIED_CONTINUATIONS, true, &mut fields);
         put_bool(TAKES_SHORT_TICKETS, true, &mut fields);
+        put_bool(TAKES_ENDINGS, limits.takes_endings, &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -271,6 +274,7 @@ const TAKES_WINDOW_STOP: u32 = 6;
 const REMOVES_REJECTION: u32 = 7;
 const TAKES_CARRIED_CONTINUATIONS: u32 = 8;
 const TAKES_SHORT_TICKETS: u32 = 9;
+const TAKES_ENDINGS: u32 = 10;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 
+use crate::admin::ended;
 use crate::admin::{DeadLetterKind, windows};
 use crate::value::message::Headers;
 use crate::value::payload::allocation_bytes;
@@ -150,15 +151,15 @@ pub fn decode_timer_tag(bytes: &[u8]) -> Option<TimerCancellationTag> {
     Some(NonZeroU64::new(tag).map_or(TimerCancellationTag::Cancelled, TimerCancellationTag::Token))
 }
 
-/// Decodes a mailbox message only if it is a closed time window. Recovery calls this for every message.
+/// Decodes a mailbox message only if it overtakes, as a closed window does. Recovery calls this for every message.
 pub fn decode_closed_window(bytes: &[u8]) -> Option<Envelope> {
     let mut decoder = minicbor::Decoder::new(bytes);
     decoder.array().ok()?;
     let _caller: Option<AddressOnDisk<'_>> = decoder.decode().ok()?;
-    if decoder.str().ok()? != windows::MESSAGE_TYPENAME {
+    if !matches!(decoder.str().ok()?, windows::MESSAGE_TYPENAME | ended::TYPENAME) {
         return None;
     }
-    decode_envelope(bytes).filter(|envelope| windows::is_closed_window(&envelope.value))
+    decode_envelope(bytes).filter(|envelope| ended::overtakes(&envelope.value))
 }
 
 pub fn encode_unsent(target: &Address, letter: &Envelope, out: &mut Vec<u8>) {

@@ -9,7 +9,7 @@
 
 use fogfun_core::compute::helper::PrefetchedState;
 use fogfun_core::function::FunctionError;
-use fogfun_core::function::effects::{Change, Effects, Mutation};
+use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use fogfun_core::limits::DELAY_MS_MAX;
 use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::value::{StateValue, to_cbor};
@@ -18,7 +18,7 @@ use fogfun_core::value::{Address, TypedValue, UnknownFields};
 use minicbor::{Decode, Encode};
 
 use super::batch::{Batch, NextRequestStep, SWEEP};
-use super::timers::{OwnTimers, StoredTimers, is_removal};
+use super::timers::{OwnTimers, StoredTimers};
 use crate::parcel::{MovedStates, StateEntry};
 use crate::{ADDRESS_BYTES_MAX, entry_bytes};
 
@@ -125,7 +125,7 @@ impl AddressState {
     /// Applies an invocation's state changes, notes its timers, and completes a removal. Fails and changes
     /// nothing if the state would grow beyond `ADDRESS_BYTES_MAX`.
     pub(super) fn apply(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
-        if effects.delayed.iter().any(is_removal) {
+        if effects.delayed.iter().any(DelayedEffect::is_removal) {
             self.clear_unwritten(effects);
         }
         self.apply_mutations(effects)?;
@@ -136,7 +136,8 @@ impl AddressState {
     /// Deletes the states that a removal has not named, because only earlier code has declared them.
     fn clear_unwritten(&self, effects: &mut Effects) {
         for (name, ..) in self.copy.live() {
-            if effects.mutations.iter().all(|mutation| mutation.name != name) {
+            let is_cleared = effects.delayed.iter().any(|effect| effect.clears(name));
+            if is_cleared && effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
         }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::objects::FORGET_TOKEN;
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::limits::Limit;
 
@@ -36,9 +35,9 @@ impl OwnTimers {
     pub(super) fn apply(&mut self, effects: &mut Vec<DelayedEffect>) {
         for effect in std::mem::take(effects) {
             match &effect {
-                _ if is_removal(&effect) => {
-                    let tokens = std::mem::take(&mut self.by_token).into_keys();
-                    effects.extend(tokens.map(|token| DelayedEffect::Cancel { token: token.into() }));
+                _ if effect.is_removal() => {
+                    let removed = self.by_token.extract_if(.., |token, _| effect.removes(Some(token)));
+                    effects.extend(removed.map(|(token, _)| DelayedEffect::Cancel { token: token.into() }));
                     self.is_changed = true;
                 }
                 DelayedEffect::Send { delay, message, token: Some(token) }
@@ -97,11 +96,6 @@ impl OwnTimers {
         };
         self.by_token.iter().map(|(token, due)| (token.clone(), due_ms(*due))).collect()
     }
-}
-
-/// Whether this is the effect by which an object removes itself.
-pub(super) fn is_removal(effect: &DelayedEffect) -> bool {
-    matches!(effect, DelayedEffect::Cancel { token } if token == FORGET_TOKEN)
 }
 
 /// The most tokens that an address keeps. Further timers work, but survive its removal. Chosen: the longest

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use fogfun_core::admin::ended;
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME, TOKEN_PREFIX};
+use fogfun_core::function::effects::{DelayedEffect, StateValue};
 use fogfun_core::value::HttpRequest;
 use fogfun_core::value::call::call_text;
 use fogfun_core::value::question::{QUESTION_TYPENAME, RawAnswer};
@@ -62,17 +64,15 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
 
     let answers = parts.iter().map(|_| None).collect();
     let open = StoredQuestion { then, answers, is_list, reply, ticket: None };
-    if parts.is_empty() {
-        return open.send_continuation(context);
-    }
-
     let mut questions = OpenQuestions::load(context)?;
-    let ticket = new_ticket(context, &questions, &open)?;
+    let as_text = |stored: &StateValue| String::from_utf8_lossy(&stored.value).into_owned();
+    let others = context.stored(&ended::STATE.into(), as_text)?.unwrap_or_default();
+    let ticket = new_ticket(context, &questions, &open, &others)?;
     if !is_list
         && may_carry(context, &questions, &parts[0])?
         && let Some(continuation) = carried::encode(&open)?
     {
-        let ticket = carried::open(&mut questions, ticket)?;
+        let ticket = carried::open(&mut questions, ticket, &others)?;
         let delay = timer_delay(&parts, timeout);
         // An egress takes only a short ticket. The worker restores the continuation from the timer.
         let suffix = if is_to_service(&parts[0]) { "0" } else { &continuation };
@@ -85,6 +85,16 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
 
     check_limits(context, &questions)?;
     questions.store(context)
+}
+
+/// Whether the call has sent a question.
+pub(crate) fn has_asked(context: &Context<'_>) -> bool {
+    context.effects().delayed.iter().any(is_timeout)
+}
+
+/// Whether an effect sets the timer of a question.
+pub(crate) fn is_timeout(effect: &DelayedEffect) -> bool {
+    matches!(effect, DelayedEffect::Send { token: Some(token), .. } if token.starts_with(TOKEN_PREFIX))
 }
 
 fn may_carry(context: &mut Context<'_>, questions: &OpenQuestions, part: &Part) -> Result<bool> {
@@ -122,7 +132,11 @@ fn send_stored(
     }
 
     let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(then)?)});
-    set_timer(context, delay, json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes()), ticket)
+    let timer = json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes());
+    if texts.is_empty() {
+        return context.send(context.self_address().clone(), timer);
+    }
+    set_timer(context, delay, timer, ticket)
 }
 
 fn timer_delay(parts: &[Part], timeout: Duration) -> Duration {
@@ -140,14 +154,20 @@ fn set_timer(context: &mut Context<'_>, delay: Duration, timer: TypedValue, tick
 
 /// Derives a question's id, its ticket, from the time and a checksum, so that it needs no stored counter and
 /// a replay gets the same ticket. The checksum includes the function type, because all function types with
-/// the same id share their timer tokens.
-fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &StoredQuestion) -> Result<String> {
+/// the same id share their timer tokens. So do its other objects, whose tickets are in `others`.
+fn new_ticket(
+    context: &Context<'_>,
+    questions: &OpenQuestions,
+    open: &StoredQuestion,
+    others: &str,
+) -> Result<String> {
     let time_us = context.now().timestamp().as_microsecond();
-    let of_type = crc32c::crc32c(context.self_address().function_type().as_str().as_bytes());
+    let function_type = context.self_address().function_type().as_str();
+    let of_type = crc32c::crc32c_append(crc32c::crc32c(others.as_bytes()), function_type.as_bytes());
     let mut checksum = u64::from(crc32c::crc32c_append(of_type, &serde_json::to_vec(open)?));
     loop {
         let ticket = format!("{time_us:x}-{checksum:x}");
-        if !questions.0.contains_key(&ticket) {
+        if !questions.0.contains_key(&ticket) && !others.contains(&ticket) {
             return Ok(ticket);
         }
         checksum += 1;

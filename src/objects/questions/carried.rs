@@ -52,11 +52,12 @@ impl QuestionSeries {
 }
 
 /// Returns `SERIES-NUMBER` for a new question. If it begins a series, that is named after `new_name`.
-pub(super) fn open(questions: &mut OpenQuestions, mut new_name: String) -> Result<String> {
+pub(super) fn open(questions: &mut OpenQuestions, mut new_name: String, others: &str) -> Result<String> {
     let mut all = take(questions)?;
     let mut series = all.pop_if(|last| last.count < SERIES_QUESTIONS).unwrap_or_else(|| {
         new_name.truncate(NAME_BYTES_MAX);
-        while all.iter().any(|series| series.name == new_name) {
+        while all.iter().any(|series| series.name == new_name) || others.contains(&format!("\"{new_name}\""))
+        {
             new_name.push('0');
         }
         QuestionSeries { name: new_name, count: 0, open: hex::encode([0; SERIES_QUESTIONS / 8]) }
@@ -83,6 +84,15 @@ pub(super) fn close(questions: &mut OpenQuestions, ticket: &str) -> Result<bool>
     all.retain(QuestionSeries::has_open_questions);
     put(questions, &all)?;
     Ok(was_open)
+}
+
+/// Returns the stored tickets and the series in a state `_questions`, and how many questions they had.
+pub(crate) fn open_tickets(stored: &[u8]) -> Result<(Vec<String>, usize)> {
+    let stored = if stored.is_empty() { b"{}" } else { stored };
+    let mut questions = OpenQuestions(serde_json::from_slice(stored)?);
+    let all = take(&mut questions)?;
+    let count = questions.0.len() + all.iter().map(|series| series.count).sum::<usize>();
+    Ok((questions.0.into_keys().chain(all.into_iter().map(|series| series.name)).collect(), count))
 }
 
 /// Returns the last part of a ticket, unless the continuation is too large.

@@ -20,7 +20,7 @@ use crate::Result;
 use crate::call::StoredCall;
 use crate::encoding::{json_value, pack};
 
-pub(crate) const QUESTIONS_STATE: &str = "_questions";
+pub(crate) const QUESTIONS_STATE: &str = fogfun_core::admin::questions::STATE;
 pub(super) const TIMED_OUT: &str = "the timeout has passed";
 const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
 /// The bytes reserved for each pending answer: enough to replace `null` by the longest failure that the
@@ -84,10 +84,9 @@ impl OpenQuestions {
 }
 
 impl StoredQuestion {
-    /// Sends the fully answered question to the object that asked, where it runs the `#[then]` method.
-    pub(crate) fn send_continuation(&self, context: &mut Context<'_>) -> Result {
-        let continuation = json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?);
-        context.send(context.self_address().clone(), continuation)
+    /// Returns the message that runs the `#[then]` method of the fully answered question.
+    pub(crate) fn continuation(&self) -> Result<TypedValue> {
+        Ok(json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?))
     }
 }
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from ._application.function import Function
     from ._classes.deliveries import Delivery
     from ._classes.fields import Field
-    from ._classes.inputs import on, on_kafka, on_message, on_request, on_schedule, on_window, stored
+    from ._classes.inputs import on, on_forget, on_kafka, on_message, on_request, on_schedule, on_window, stored
     from ._classes.outputs import Output
     from ._codecs.annotations import Key
     from ._questions.failed import Failed
@@ -83,6 +83,7 @@ __all__ = [
     "Windows",
     "now",
     "on",
+    "on_forget",
     "on_kafka",
     "on_message",
     "on_request",

@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
+use fogfun_core::admin::ended;
 use fogfun_core::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter, StoredStates};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::StoredState;
@@ -215,7 +216,7 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             }
 
             let found = found.entry(cursor).or_default();
-            found.is_wanted |= wanted.has_text(function_type, id, Some(&value));
+            found.is_wanted |= name != ended::STATE && wanted.has_text(function_type, id, Some(&value));
             found.take(name, subkey, &value)
         })?;
 

@@ -26,7 +26,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use embassy_time::Instant;
-use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::admin::ended::overtakes;
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice};
 use fogfun_core::function::effects::Effects;
 use fogfun_core::state::base::BaseRead;
@@ -152,8 +152,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         // A batch that also has other messages may only be passing those on to its own address.
         let has_only_own_messages = callers.iter().all(|caller| *caller == Some(own));
-        let continues =
-            effects.messages.iter().any(|it| it.target == *own && !is_closed_window(&it.argument));
+        let continues = effects.messages.iter().any(|it| it.target == *own && !overtakes(&it.argument));
         if has_only_own_messages && continues {
             self.connectors.outrun.loops.insert(own.clone(), awaited);
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerCancellationTag;
@@ -16,12 +17,6 @@ use super::migration_pause::with_type;
 use super::{Instance, InstanceIndex, Instances, SchedulingState};
 use crate::channels::split;
 use crate::mailbox::WaitingMessage;
-
-/// Whether an effect cancels `FORGET_TOKEN`, by which a function asks to delete its id's states and its own
-/// timers.
-pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
-    matches!(effect, DelayedEffect::Cancel { token } if token == FORGET_TOKEN)
-}
 
 /// The timers in mailboxes that one invocation cancels.
 #[derive(Default)]
@@ -78,18 +73,28 @@ impl Instances {
             let is_sender = index == sender;
             let cancelling =
                 effects.iter().filter(|it| is_sender || matches!(it, DelayedEffect::Cancel { .. }));
-            let mut tags: BTreeSet<_> =
+            let named: BTreeSet<_> =
                 cancelling.filter_map(DelayedEffect::token).map(TimerCancellationTag::from_token).collect();
             let Instance { address, mailbox, status, called_envelopes, .. } = &*self.at(index);
-            if is_sender && effects.iter().any(is_forget) {
-                tags.extend(mailbox.timer_tags());
-            }
+            let is_removed = is_sender && effects.iter().any(DelayedEffect::is_removal);
+            let all = is_removed.then(|| mailbox.timer_tags().collect());
+            let spares_timeouts = is_removed && effects.iter().all(|it| it.token() != Some(FORGET_TOKEN));
+            let closed: BTreeSet<u64> =
+                if spares_timeouts { mailbox.find_timers(&named).collect() } else { BTreeSet::new() };
             // A timer is always the first message of its batch, so only the first message can be a timer
             // whose call has started.
             let is_in_call = is_sender || *status == SchedulingState::Calling || *called_envelopes > 0;
             let begun = if is_in_call && !mailbox.is_overtaking() { mailbox.first_arrival() } else { None };
-            for arrival in mailbox.find_timers(&tags).filter(|arrival| Some(*arrival) != begun) {
-                found.0.push((index, mailbox.read(address, arrival, base)?));
+            for arrival in mailbox.find_timers(all.as_ref().unwrap_or(&named)).filter(|it| Some(*it) != begun)
+            {
+                let timer = mailbox.read(address, arrival, base)?;
+                let is_timeout = matches!(
+                    timer.envelope.value.typename.as_str(),
+                    TIMEOUT_TYPENAME | CONTINUATION_TYPENAME
+                );
+                if !(spares_timeouts && is_timeout) || closed.contains(&arrival) {
+                    found.0.push((index, timer));
+                }
             }
         }
         Ok(found)

@@ -1,5 +1,5 @@
 //! Lets closed time windows overtake the other messages of their mailbox, so that a backlog of records finds
-//! the same state as records that arrive one by one.
+//! the same state as records that arrive one by one. The messages of ended objects count as closed windows.
 //!
 //! A closed window joins the end of its mailbox, and is stored and spilled like any message. While windows
 //! overtake, the mailbox hands out copies of them in place of its first messages. Recovery relies on stored
@@ -20,7 +20,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use fogfun_core::admin::windows::{MESSAGE_TYPENAME, is_closed_window};
+use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::windows::MESSAGE_TYPENAME;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, TimerCancellationTag, encode_tagged_envelope};
@@ -96,7 +97,7 @@ impl ClosedWindows {
     }
 
     pub(super) fn is_handled(&self, message: &WaitingMessage) -> bool {
-        message.arrival < self.waiting.start && is_closed_window(&message.envelope.value)
+        message.arrival < self.waiting.start && overtakes(&message.envelope.value)
     }
 
     /// Notes that the mailbox has no more messages up to this arrival number.

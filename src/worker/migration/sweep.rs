@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::Action;
-use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::admin::ended::overtakes;
 use fogfun_core::connector::flink_move::{IS_MOVING, MovePhase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -398,7 +398,7 @@ impl MigrationSweep {
                 let tag = tag.map(|tag| renamed_tag(tag).unwrap_or(tag));
 
                 let is_tombstone =
-                    tag == Some(TimerCancellationTag::Cancelled) && is_closed_window(&waiting.envelope.value);
+                    tag == Some(TimerCancellationTag::Cancelled) && overtakes(&waiting.envelope.value);
                 if !is_tombstone {
                     let arrival = context.storage.next_arrival(to.key_group());
                     let to = context.instances.find_or_insert(to);

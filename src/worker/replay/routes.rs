@@ -9,7 +9,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use fogfun_core::admin::carried::shortened_answer;
-use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::admin::ended::overtakes;
 use fogfun_core::journal::{RecordedCall, RecordedEffect, SentMessage};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypedValue};
@@ -115,7 +115,7 @@ impl RouteComparison {
 
 impl RouteEnds {
     fn new(sender: &Address, target: &Address, value: &TypedValue) -> Self {
-        Self { sender: sender.clone(), target: target.clone(), is_of_windows: is_closed_window(value) }
+        Self { sender: sender.clone(), target: target.clone(), is_of_windows: overtakes(value) }
     }
 }
 

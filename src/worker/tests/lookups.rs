@@ -228,13 +228,13 @@ fn c3_a_rejection_by_the_method_or_the_node_reaches_its_continuation() {
 }
 
 #[test]
-fn c4_a_removal_ends_the_carried_questions() {
+fn c4_an_ended_object_gets_the_answers_to_its_carried_questions() {
     let mut node = node_with_backlog(bench(), "ask", 110);
     node.bench.send(&address("test/scale", "x"), "forget 0");
     for number in 200..310 {
         node.bench.send(&address("test/scale", "x"), format!("ask {number}"));
     }
-    assert_eq!(finish(&mut node), numbers(200..310));
+    assert_eq!(finish(&mut node), [numbers(0..110), numbers(200..310)].concat());
 }
 
 #[test]

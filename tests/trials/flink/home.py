@@ -15,6 +15,7 @@ from decimal import Decimal
 from typing import Annotated, Any, Literal
 
 import fogfun
+import sessions  # noqa: F401
 from door import app
 from fogfun import (
     Failed,
@@ -205,7 +206,6 @@ class Guest(Reporter, app=app):
     """Has the timers that FogFun sets for a class: of a field, a window, a question and a removal."""
 
     is_here: bool = Field(False, expires=90, publish="guest/{id}/here")
-    is_leaving: bool = False
     closed = Output("${CLOSED}", method="GET", answer=str, name="closed-desk")
 
     @on("in/{id}/visit")
@@ -217,16 +217,13 @@ class Guest(Reporter, app=app):
 
     @on_window(1, lateness=60)
     def stay(self, window: fogfun.Window) -> None:
-        # Only a node reports the open window of a removed object.
-        if not self.is_leaving:
-            self.say(f"stayed {window.count}")
+        self.say(f"stayed {window.count}")
 
     def served(self, answer: str | Failed) -> None:
         self.say(f"served: {bool(answer)}")
 
     @on("in/{id}/leave")
     def leave(self) -> None:
-        self.is_leaving = True
         self.after(1).forget()
 
 

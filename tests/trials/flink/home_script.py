@@ -33,6 +33,8 @@ SAMPLE = {
 def install(bed: Bed) -> str:
     """Writes the application, whose doors have a schedule for all ids. Returns its module."""
     shutil.copy(HERE / "home.py", bed.directory)
+    carts = (HERE.parent / "endings/app.py").read_text()
+    bed.write("sessions.py", replaced(carts, 'app = App("home", zone="UTC")', "from door import app"))
     schedules = (pages.GUIDE / "schedules.md").read_text(encoding="utf-8")
     bed.write("door.py", schedules.split("```python\n")[1].split("```")[0])
     return (HERE / "home.yaml").read_text()
@@ -146,6 +148,14 @@ def check_timers(twins: Twins) -> None:
     claim("a removed object loses its own timers, also keyed and moved ones, but not one for another object")
 
 
+def end_sessions(twins: Twins) -> None:
+    for session in (1, 2):
+        for verb, number in (("use", 2), ("buy", 5 * session), ("end", session)):
+            twins.send("carts", {"cart": "ada", "verb": verb, "number": number})
+        twins.expect(f"bill/ada {session}: {2 + 5 * session}")
+    claim("a session that ends is billed with its last window and the answer to that window's question")
+
+
 def move_and_continue(twins: Twins, move: Callable[[], None]) -> None:
     twins.send("in/staying/visit", PENDING_SECONDS, "said/staying visiting")
     move_with_timers(twins, move)
@@ -153,9 +163,10 @@ def move_and_continue(twins: Twins, move: Callable[[], None]) -> None:
     twins.send("in/leaving/leave")
     twins.send("in/clock/await-tick")
     use_features(twins, 1)
+    end_sessions(twins)
 
     check_timers(twins)
-    for awaited in ("said/clock tick", "said/staying served:", "guest/staying/here false"):
+    for awaited in ("said/clock tick", "said/staying served:", "said/leaving stayed", "guest/staying/here false"):
         twins.expect(awaited)
     twins.restart(lambda: None)
     twins.expect("said/boot started", 4)

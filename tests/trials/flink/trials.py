@@ -408,6 +408,7 @@ def objects() -> None:
 
     start_site(site, twins)
     home_script.move_with_timers(twins, move_twin)
+    home_script.end_sessions(twins)
     home_script.check_timers(twins)
     twins.compare()
     site.check_no_restart()

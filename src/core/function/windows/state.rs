@@ -208,10 +208,12 @@ impl<A> State<A> {
         Some(if timer.awaits_link { timer.due_ms.min(now_ms + GRACE_MS) } else { timer.due_ms })
     }
 
-    /// Closes and returns all open windows, for a removal.
-    pub(super) fn close_all(&mut self) -> Vec<Open<A>> {
-        self.timer = None;
-        self.close_first(self.open.len())
+    /// Returns the windows that an ending reports. The sliding windows behind the first one with the last
+    /// reading have only a part of its readings.
+    pub(super) fn close_last(mut self) -> Vec<Open<A>> {
+        let Some(last) = self.open.last() else { return Vec::new() };
+        let earlier = self.open.partition_point(|window| window.end_ms <= last.start_ms);
+        self.close_first(earlier + 1)
     }
 
     fn close_first(&mut self, count: usize) -> Vec<Open<A>> {

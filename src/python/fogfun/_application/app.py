@@ -8,12 +8,13 @@ from typing import Any, Literal, Mapping, NamedTuple
 from statefun import StatefulFunctions
 from statefun.storage import make_address_storage_spec
 
+from .._calls.context import ENDED
 from .._classes.declarations import Place, timedelta_as_text
 from .._classes.members import Members
 from .._classes.outputs import FunctionEgress
 from .._serving.batch import BoundClass, bound_functions
 from .dispatch import Dispatcher
-from .removals import finish_removal
+from .endings import finish_ending
 
 
 class App(StatefulFunctions):
@@ -82,7 +83,8 @@ def add_class(app: App, dispatcher: Dispatcher) -> None:
     storage = make_address_storage_spec(specs)
     handle: Any = dispatcher.handle
     bound = BoundClass(handle, storage, members.is_async)
-    bound.forget = partial(finish_removal, members)
+    bound.forget = partial(finish_ending, members)
+    bound.object_states = storage.names - {ENDED}
     bound_functions(app)[members.typename] = bound
     for output in members.outputs:
         if isinstance(output, FunctionEgress):

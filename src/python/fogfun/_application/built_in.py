@@ -11,11 +11,12 @@ from typing import Any, Callable
 
 from statefun.request_reply_v3 import DelayedMessage
 
-from .._calls.context import FORGET, CallContext
-from .._calls.effects import encode_record, encode_timer
+from .._calls.context import ENDED, FORGET, CallContext
+from .._calls.effects import Effect, encode_record, encode_timer
 from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.operator_texts import assign_text, check_text
+from .._classes.outputs import Egress
 from .._questions.answers import operator_of, send_to_operator
 from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
 
@@ -43,12 +44,19 @@ def announce_controls(members: Members, instance: Any) -> None:
             field.announce(instance)
 
 
-def forget(members: Members, context: CallContext) -> None:
-    """Removes the object at once, after all else that its call has done."""
+def forget(members: Members, context: CallContext, token: str) -> None:
+    """Frees the id at once. What the call has published to a plain output stays on its topic."""
     context.written.update(dict.fromkeys(context.state_names))
+    of_fields = [field.output for field in members.fields.values()]
     for output in members.own_outputs(context.address.id):
-        context.sent.append((encode_record, LazyEgressMessage(output.id, _CLEAR_TOPIC)))
-    context.sent.append((encode_timer, DelayedMessage(True, 0, None, FORGET)))
+        shows_object = output in of_fields or output.entities()
+        context.sent.insert(len(context.sent) if shows_object else 0, clearing(output))
+    context.sent.append((encode_timer, DelayedMessage(True, 0, None, token)))
+
+
+def clearing(output: Egress) -> Effect:
+    """Returns the record that clears a retained topic, and withdraws its entities."""
+    return encode_record, LazyEgressMessage(output.id, _CLEAR_TOPIC)
 
 
 class BuiltInCall:
@@ -124,7 +132,8 @@ class BuiltInCall:
                 self._field(state).announce(self._instance, replaced)
 
     def _remove(self) -> None:
-        forget(self._members, self._context)
+        forget(self._members, self._context, FORGET)
+        self._context.written[ENDED] = None
 
     def _field(self, state: str) -> StoredField:
         """An error from here on is about this field."""

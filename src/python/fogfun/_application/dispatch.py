@@ -6,7 +6,7 @@
     a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
-    a removal that follows closed windows         `forget`: see `removals`
+    a message of an ended object                  a window's, a continuation or `@on_forget`: see `endings`
     a record from Kafka or an earlier module      each whose topic matches
     a timer that the SDK has set                  the one with `@stored(token=…)`
     any other                                     the one with `@on_message`
@@ -22,6 +22,7 @@ from typing import Any, Awaitable, Callable
 
 from .._calls.clients import CLIENT
 from .._calls.context import FORGET, RUNNING, SERVED, CallContext
+from .._calls.ended import SPEC as ENDED_OBJECTS
 from .._calls.errors import Reject, Skipped
 from .._calls.headers import encode_headers, find_header, is_from_function
 from .._calls.records import tick
@@ -36,14 +37,17 @@ from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
-from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE
+from .._values.typed import CONTENT, ENDED_TYPE, TYPENAME, WINDOWS_MESSAGE
 from .._windows import Windows
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
+from .endings import handle_ended, handle_removal
+from .former_removals import follow_windows
 from .operator_call import OPERATOR_CALL, run_call
-from .removals import follow_windows, handle_removal
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
+# What it returns for a message of an ended object.
+_OF_ENDED = object()
 # What it returns for an operator's message, after which no default is stored or published.
 _OF_OPERATOR = object()
 # What it returns for an expiring field's timer and for a removal, which must not publish any default.
@@ -70,6 +74,8 @@ class Dispatcher:
         is_free = all(spec.name != QUESTIONS.name for spec in self.specs)
         members.has_questions = is_free and any(map(may_continue, members.methods.values()))
         self.specs += [QUESTIONS] if members.has_questions else []
+        members.has_endings = bool(members.has_questions or members.windows or members.last_method)
+        self.specs += [ENDED_OBJECTS] if members.has_endings else []
         self._needs_finish = bool(self._mutable or self._published) or members.has_questions
         self._answers = Answers(members, self._named, self.handle)
         self._by_bare_call: dict[bytes, Method] = {}
@@ -96,6 +102,8 @@ class Dispatcher:
                 return result
             if result is _OF_QUESTION:
                 return self._answers.handle(context)
+            if result is _OF_ENDED:
+                return handle_ended(self.members, context, self.handle, self._answers.handle)
             if result is _OF_OPERATOR:
                 return self._handle_operator(instance, context)
             if result is _WITHOUT_DEFAULTS:
@@ -161,8 +169,10 @@ class Dispatcher:
         if not headers and typename == CALL.typename and is_from_function(context):
             return self._pass_call(instance, context.argument[CONTENT])
         if typename == WINDOWS_MESSAGE:
-            follow_windows(self.members, instance)
-            return _WITHOUT_DEFAULTS
+            result = follow_windows(self.members, instance)
+            return result if FORGET in context.written else _WITHOUT_DEFAULTS
+        if typename == ENDED_TYPE and context.caller == context.address:
+            return _OF_ENDED
         caller = context.caller
         if caller and caller.typename != CLIENT and typename in TYPES:
             return _OF_QUESTION

@@ -117,9 +117,9 @@ class Function:
         cancel_timer(self.context, method, key)
 
     def forget(self) -> None:
-        """Reports the open windows, and then removes this object: its fields, timers and open questions.
+        """Ends this object when the call ends. Its timers, topics and entities go, and the id is free.
 
-        Its retained topics are cleared, and its entities leave Home Assistant. A new record begins anew.
+        Its continuations, its open windows and at last its `on_forget` method still run, on its own fields.
         """
         context: Any = self.context
         context.written[FORGET] = None

@@ -43,6 +43,7 @@ def _ingresses(app: App) -> Iterator[str]:
     settings = settings_of(app)
     place = settings.place
     _entries(app, "message", _check_message)
+    _entries(app, "forget", _check_last_method)
     yield from _mqtt_ingresses(app, _entries(app, "topic", _topic))
     if topics := _entries(app, "kafka", _kafka_topic):
         kafka = {"id": f"{app.name}/kafka", "address": "${KAFKA:-localhost:9092}"}
@@ -208,6 +209,15 @@ def _check_message(members: Members, method: Method, _mark: Mark) -> None:
     _ = method.reader
     if any(other.marked("message") for other in members.methods.values() if other is not method):
         raise TypeError("only one method of a class can have `@on_message`")
+
+
+def _check_last_method(members: Members, method: Method, _mark: Mark) -> None:
+    if method is not members.last_method:
+        raise TypeError("only one method of a class can have `@on_forget`")
+    if any(it.default is it.empty for it in method.parameters):
+        raise TypeError("`@on_forget` passes no argument: read the fields of `self`")
+    if any(mark.kind not in ("forget", "stored") for mark in method.marks):
+        raise TypeError("a method with `@on_forget` can have no other input: let that one call `forget()`")
 
 
 def _document(kind: str, spec: Mapping[str, Any], place: Place) -> str:

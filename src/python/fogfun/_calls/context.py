@@ -38,6 +38,9 @@ FORGET = "fogfun.forget"
 
 It is also the token whose cancellation ends all own timers.
 """
+END = "fogfun.end"
+"""Its cancellation ends the same timers, except the timeouts of questions."""
+ENDED = "_ended"
 
 # A description for `add_effect`.
 RECORD = "a record for an egress"
@@ -76,6 +79,7 @@ class Extension(NamedTuple):
     removes_rejection: bool
     takes_carried_continuations: bool
     takes_short_tickets: bool
+    takes_endings: bool
 
 
 class CallContext(UserFacingContext):
@@ -90,10 +94,11 @@ class CallContext(UserFacingContext):
         "_target",
         "_timer_changes",
         "argument",
-        "has_closed_window",
+        "ended",
         "has_ended",
         "headers",
         "is_last_window",
+        "must_overtake",
         "rejection",
         "sent",
         "states_before",
@@ -126,9 +131,12 @@ class CallContext(UserFacingContext):
         self.unix_seconds = seconds
         self._extension = extension
         self.has_ended = False
-        self.has_closed_window = False
-        # Whether the message is a closed window that its object's removal follows.
+        # Whether the call has sent a closed window or a message of an ended object.
+        self.must_overtake = False
+        # Whether the message is a closed window that a removal in the way of 0.1.6 follows.
         self.is_last_window = False
+        # The `Entered`, if the call runs on an ended object.
+        self.ended: Any = None
         self.unawaited: CodeType | None = None
         self.unread: tuple[LostAnswer, ...] = ()
         # The `Reject` of a continuation whose message this call has sent, or the `Refuse` for its client.
@@ -177,9 +185,15 @@ class CallContext(UserFacingContext):
         return self._extension.takes_short_tickets
 
     @property
+    def must_end_as_before(self) -> bool:
+        """Whether a node calls, and a board of its cluster does not know `_ended`."""
+        return self._extension.takes_window_stop and not self._extension.takes_endings
+
+    @property
     def state_names(self) -> frozenset[str]:
-        """The declared states. `states_before` may also have those of an earlier version."""
-        names: frozenset[str] = self._function.storage_spec.names
+        """The declared states of one object. `states_before` may also have those of an earlier version."""
+        function = self._function
+        names: frozenset[str] = getattr(function, "object_states", function.storage_spec.names)
         return names
 
     def new_message(self) -> LazyMessage:
@@ -261,7 +275,7 @@ class CallContext(UserFacingContext):
         return undo
 
     def finish(self) -> None:
-        """Stores the changes in place, and removes an object that is to be forgotten."""
+        """Stores the changes in place, and ends an object that is to be forgotten."""
         if self._storage:
             for cell in self._storage._cells.values():
                 if type(cell) is JsonCell:

@@ -57,7 +57,7 @@ class Effects:
             else:
                 encode, content = effect
                 parts.append(encode(content))
-        if context.has_closed_window and context.limits:
+        if context.must_overtake and context.limits:
             _check_closed_windows(context, parts)
         self._sent += parts
         written = context.written

@@ -13,7 +13,7 @@ from .sources import class_trees, is_delay, timer_keys
 _USES = (ast.Compare, ast.UnaryOp, ast.BinOp, ast.AugAssign, ast.FormattedValue, ast.Subscript)
 _BRANCHES = (ast.If, ast.IfExp, ast.While, ast.Assert)
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
-_DECORATORS = {"on", "on_kafka", "on_message", "on_request", "on_schedule", "on_window"}
+_DECORATORS = {"on", "on_forget", "on_kafka", "on_message", "on_request", "on_schedule", "on_window"}
 
 
 def mistakes(app: App) -> Iterator[str]:

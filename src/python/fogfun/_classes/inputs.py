@@ -12,7 +12,7 @@ from .declarations import Place, duration_text
 from .message_ids import message_id_keys
 
 F = TypeVar("F", bound=Callable[..., Any])
-Kind = Literal["topic", "kafka", "schedule", "request", "message", "stored", "window"]
+Kind = Literal["topic", "kafka", "schedule", "request", "message", "stored", "window", "forget"]
 
 
 class Mark(NamedTuple):
@@ -85,6 +85,11 @@ def on_request(method: F | None = None) -> F:
 def on_message(method: F | None = None) -> F:
     """Calls the method for each value that names no method, as one from a function of StateFun's SDK."""
     return _mark_bare("message", method)
+
+
+def on_forget(method: F | None = None) -> F:
+    """Calls the method once after `forget()`, when the last continuation and the last window have run."""
+    return _mark_bare("forget", method)
 
 
 def stored(*, name: str | None = None, token: str | None = None) -> Callable[[F], F]:

@@ -9,7 +9,7 @@ import re
 import sys
 from typing import Any, Hashable, Iterable
 
-from .._calls.context import SERVED
+from .._calls.context import ENDED, SERVED
 from .._codecs.codec import Codec, Mismatch
 from .._codecs.hints import evaluate, own_annotations
 from .declarations import CLASS_PLACES, Place
@@ -42,6 +42,8 @@ class Members:
         """The `Windows` of each state, which the dispatcher adds."""
         self.has_questions = False
         """Whether the class has the state of open questions, which the dispatcher adds too."""
+        self.has_endings = False
+        """Whether it has the state of ended objects."""
         self._namespace = namespace
         self._bases = [base for base in cls.__mro__ if base not in (root, object)]
         self._written = dict(vars(cls))
@@ -61,10 +63,18 @@ class Members:
             self.methods[attribute] = Method(cls.__name__, attribute, getattr(root, attribute), ())
         self.removal = self.methods["forget"] if "forget" in self.built_in else None
         """The method `forget`, unless the class has its own."""
+        self.last_method = next((it for it in self.methods.values() if it.marked("forget")), None)
+        """The method with `@on_forget`."""
         self.by_function = {method.function: method for method in self.methods.values()}
         """The proxy adds its stand-ins."""
         states = [spec.name for field in self.fields.values() for spec in field.specs]
-        self._check_unique("fields", states + [window.state for window in self.window_methods])
+        states += [window.state for window in self.window_methods]
+        if ENDED in states:
+            raise self.place.error(
+                f"FogFun stores ended objects as `{ENDED}`: rename that field, and move its values with"
+                " `fogfun state rename`"
+            )
+        self._check_unique("fields", states)
         self._check_unique("methods", (method.name for method in self.methods.values()))
 
     def own_outputs(self, id: str | None) -> list[Egress]:
@@ -72,6 +82,10 @@ class Members:
         of_fields = [field.output for field in self.fields.values()] if self.id and id == self.id else []
         kept = {it.id: it for it in self.outputs if it.is_kept() and not it.has_keywords_in_topic()}
         return [it for it in kept.values() if "{id}" in it.to or it in of_fields]
+
+    def windows_by_size(self) -> list[Any]:
+        """Shorter windows close first at an ending, because their method may add to longer ones."""
+        return sorted(self.windows.values(), key=lambda windows: windows.size_ms)
 
     def undeclared(self, name: str) -> AttributeError:
         if name in self.output_names:

@@ -24,6 +24,7 @@ from typing import Any, Awaitable, Callable, Sequence
 
 from .._calls.clients import CLIENT, send_refusal
 from .._calls.context import LostAnswer
+from .._calls.ended import enter_asker
 from .._calls.errors import EarlierReject, Refuse, Reject, Skipped, report
 from .._calls.sending import send
 from .._classes.members import Members
@@ -33,7 +34,7 @@ from .._values.plain import message_json, state_json
 from .._values.sent import Continued, question_of
 from .._values.typed import CONTENT, TYPENAME, LazyMessage, Value
 from .asking import CONTINUATION, QUESTION, TIMED_OUT, TIMEOUT, TOKEN_PREFIX, call_text, is_at_limit
-from .carried import close_carried, decode_carried, with_short_ticket
+from .carried import close_carried, decode_carried, series_of, with_short_ticket
 from .continuations import Answer, answer_of, continuation_of, reply_of
 from .failed import Failed
 from .open_questions import OpenQuestions, reason_of, too_large
@@ -107,6 +108,7 @@ class Answers:
     def _on_answer(self, context: Any, answer: Answer) -> Any:
         ticket, _, suffix = answer.pop("ticket").rpartition(".")
         quote = answer.pop("question", "") or "a question"
+        enter_asker(context, ticket if suffix.isdigit() else series_of(ticket))
         questions = OpenQuestions(context)
         if suffix.isdigit():
             number = int(suffix)
@@ -134,6 +136,7 @@ class Answers:
 
     def _on_timeout(self, context: Any, ticket: str) -> Any:
         """Flink fires a timer that was cancelled after it had fallen due."""
+        enter_asker(context, ticket)
         questions = OpenQuestions(context)
         question = questions.take(ticket)
         if question is None:
@@ -143,6 +146,7 @@ class Answers:
         return self._close(context, questions, question)
 
     def _on_carried_timeout(self, context: Any, question: dict[str, Any]) -> Any:
+        enter_asker(context, series_of(question["ticket"]))
         questions = OpenQuestions(context)
         if not close_carried(questions, question.pop("ticket")):
             return None
@@ -294,7 +298,7 @@ def _send_continuation(context: Any, question: dict[str, Any], error: Exception)
 
 def _with_rejection(context: Any, question: dict[str, Any], error: Reject) -> dict[str, Any]:
     """The node expects `rejection` as the first key. A reason for which there is no room is left out."""
-    if not context.node_removes_rejection:
+    if not context.node_removes_rejection or context.ended:
         return question
 
     rejected = {"rejection": report(error).decode(), **question}

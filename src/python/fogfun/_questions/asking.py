@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Iterable, NamedTuple, 
 from statefun import EgressMessage, Message
 
 from .._calls.context import SERVED
+from .._calls.ended import other_tickets
 from .._calls.errors import Reject
 from .._classes.declarations import Place, to_timedelta
 from .._classes.members import Members
@@ -209,7 +210,13 @@ class Asking:
     """The open questions of an object whose method has asked. They are stored when it has returned."""
 
     def __init__(self, context: Any) -> None:
+        if context.ended and context.ended.object.asks_left <= 0:
+            raise _limit_error(
+                "this object has ended, but asks again and again. Set a field before `forget()`, and let the"
+                " continuation check it before it asks"
+            )
         self._open = OpenQuestions(context)
+        self._others = other_tickets(context)
         self._awaited = self._open.awaited()
         self._new: dict[str, dict[str, Any]] = {}
         self.unfinished: list[Question[Any]] = []
@@ -251,15 +258,18 @@ class Asking:
         return ticket
 
     def add_carried(self, context: Any, content: bytes) -> str:
-        return open_carried(self._open, self._new_ticket(context, content))
+        return open_carried(self._open, self._new_ticket(context, content), self._others)
 
     def _new_ticket(self, context: Any, content: bytes) -> str:
         # The function types of an id share their tokens.
-        checksum = zlib.crc32(context.address.typename.encode() + content)
+        checksum = zlib.crc32(context.address.typename.encode() + content, zlib.crc32(self._others))
         time = f"{round(context.unix_seconds * 1e6):x}"
-        while (ticket := f"{time}-{checksum:x}") in self._new or ticket in self._open:
+        while self._is_taken(ticket := f"{time}-{checksum:x}"):
             checksum += 1
         return ticket
+
+    def _is_taken(self, ticket: str) -> bool:
+        return ticket in self._new or ticket in self._open or ticket.encode() in self._others
 
     def finish(self) -> None:
         if self.unfinished:

@@ -37,12 +37,15 @@ _NAME_CHARACTERS_MAX = 18
 _CONTINUATION_START = "eyJ0aGVu"
 
 
-def open_carried(questions: OpenQuestions, new_name: str) -> str:
-    """Returns `SERIES-NUMBER` for a new question. If it begins a series, that is named after `new_name`."""
+def open_carried(questions: OpenQuestions, new_name: str, others: bytes) -> str:
+    """Returns `SERIES-NUMBER` for a new question. If it begins a series, that is named after `new_name`.
+
+    `others` has the tickets of the id's other objects.
+    """
     all_series = _take(questions)
     if not all_series or all_series[-1]["count"] == _SERIES_QUESTIONS:
         new_name = new_name[:_NAME_CHARACTERS_MAX]
-        while any(series["name"] == new_name for series in all_series):
+        while any(series["name"] == new_name for series in all_series) or state_json(new_name) in others:
             new_name += "0"
         all_series.append({"name": new_name, "count": 0, "open": _hex(0)})
 
@@ -67,6 +70,18 @@ def close_carried(questions: OpenQuestions, ticket: str) -> bool:
 
     _put(questions, all_series)
     return series is not None
+
+
+def series_of(ticket: str) -> str:
+    return ticket.rpartition("-")[0]
+
+
+def open_tickets(stored: bytes) -> tuple[list[str], int]:
+    """Returns the stored tickets and the series in a state `_questions`, and how many questions they had."""
+    questions = read_json(stored) if stored else {}
+    all_series = questions.pop(_ENTRY)["then"]["args"] if _ENTRY in questions else []
+    names = [series["name"] for series in all_series]
+    return [*questions, *names], len(questions) + sum(series["count"] for series in all_series)
 
 
 def encode_carried(question: dict[str, Any]) -> str:

@@ -5,11 +5,11 @@
                          4 and 5 the limits on one state and on all states of an id,
                          6 the node takes a stop at a closed window,
                          7 the node removes `rejection` from the dead letter of a continuation,
-                         8 every board knows carried continuations, 9 and short tickets
+                         8 every board knows carried continuations, 9 short tickets, 10 and `_ended`
     invocation           1 caller, 2 argument, 1000 the headers of a record
     FromFunction         100 result, see `_calls.effects`
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection,
-                              4 nothing has failed, but a closed window must come first
+                              4 nothing has failed, but a closed window or an ended object must come first
                          1001 how many of the handled messages were skipped
                          1002 in a frame, how much later than the first each further message began
                          1003 skipped messages: 1 position (repeats), 2 method, 3 reason, 4 to be kept
@@ -78,6 +78,8 @@ class BoundClass(StatefulFunction):
 
     fun: Callable[..., Any]
     forget: Callable[[CallContext], None]
+    object_states: frozenset[str]
+    """The declared states without `_ended`."""
 
 
 def bound_functions(functions: StatefulFunctions) -> dict[str, Any]:
@@ -199,7 +201,7 @@ class Handler:
                     notes = _notes(typename, skipped, handled)
                     return effects.encode(specs) + notes + unread + _stop(handled, error) + times
                 raise
-            if context.has_closed_window and extension.takes_window_stop and handled + 1 < len(messages):
+            if context.must_overtake and extension.takes_window_stop and handled + 1 < len(messages):
                 times = _times(elapsed_us) if by_message else b""
                 notes = _notes(typename, skipped, handled + 1)
                 return effects.encode(specs) + notes + unread + _stop_for_window(handled + 1) + times
@@ -350,6 +352,7 @@ def _read_extension(encoded: bytes) -> Extension:
         removes_rejection=bool(parts.get(7)),
         takes_carried_continuations=bool(parts.get(8)),
         takes_short_tickets=bool(parts.get(9)),
+        takes_endings=bool(parts.get(10)),
     )
 
 

@@ -39,6 +39,7 @@ RECORD_TYPE = "fogfun.types/record"
 BUILT_IN = {it.typename: it for it in (BoolType, IntType, LongType, FloatType, DoubleType, StringType, BYTES)}
 NOTHING_AT = "fogfun.types/nothing-at"
 WINDOWS_MESSAGE = "fogfun.types/windows-message"
+ENDED_TYPE = "fogfun.types/ended"
 KAFKA_RECORD = "type.googleapis.com/io.statefun.sdk.egress.KafkaProducerRecord"
 
 # A built-in number is a tag and a fixed number of bytes, and zero has no bytes. The keys are

@@ -16,7 +16,6 @@ Invariants:
 - `closed_until` never goes back. Each window that ends by then has been sent or was empty, and never opens.
 - While a window is open, a timer waits for the earliest one. Any other timer is outdated, and does nothing.
 - A reading counts in all of its windows that have not closed, or `add` raises an error and changes nothing.
-- While a removal is under way, only the removal closes windows.
 
 A closed window travels as a message, so that a failure of `on_close` undoes no reading and no other window.
 The node delivers it before the waiting records, so the call that closes it ends its batch. While `on_close`
@@ -30,7 +29,6 @@ import inspect
 import json
 import math
 import zlib
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Callable, Iterable
@@ -38,13 +36,13 @@ from typing import Any, Callable, Iterable
 from statefun import Context, Message, ValueSpec, simple_type
 
 from .._calls.context import CallContext
-from .._calls.effects import Effect, encode_message
+from .._calls.ended import enter
 from .._calls.errors import Reject
 from .._calls.headers import find_header, is_from_function, schedule_of
 from .._values.plain import state_json, to_plain
 from .._values.states import check_keys
 from .._values.time_text import parse_time
-from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, LazyMessage, to_value
+from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, LazyMessage, ValueParts, to_value
 from .._values.zones import Zone, local_time, occurrences, with_fixed_offset
 from .calendar import DAY, SECOND, is_step, windows_at
 from .weights import complete_weight, insert_reading, weighted_mean
@@ -74,7 +72,7 @@ _SET_BACK_MAX = 60 * SECOND
 # A record or a timer that is older at its call has waited in the node. A live call comes far sooner.
 _WAITED = SECOND
 # How long after a window a removal's timer follows. It is far above the rounding of delays.
-REMOVAL_MARGIN = timedelta(seconds=1)
+_REMOVAL_MARGIN = timedelta(seconds=1)
 
 _AFTER_SILENCE = (
     "A timer has closed it. Set `silence` above the device's longest pause, and skip repeated readings"
@@ -385,16 +383,25 @@ class Windows(ValueSpec):
         for window in closed:
             complete_weight(state.recent, window)
             context.send(self._message(context, {"closed": window}))
-            context.has_closed_window = True
+            context.must_overtake = True
         if state.timer and state.timer != waiting:
             self._send_timer(context, state.timer)
 
-    def _close_all(self, context: CallContext) -> None:
-        state = self._load(context)
-        if closed := state.open:
-            state.open = []
-            state.timer = None
-            self._apply(context, state, closed, waiting=None)
+    @property
+    def size_ms(self) -> int:
+        return self._size
+
+    def last_messages(self, stored: bytes) -> list[ValueParts]:
+        """Returns a message for each window in the state of an ended object."""
+        state = json.loads(stored)
+        messages = []
+        for window in state["open"]:
+            complete_weight(state.get("recent", []) if self._is_weighted else [], window)
+            messages.append((WINDOWS_MESSAGE, True, state_json({"windows": self.name, "closed": window})))
+            # The sliding windows behind the first one with the last reading have only a part of its readings.
+            if window["end"] > state["open"][-1]["start"]:
+                break
+        return messages
 
     def _next_timer(self, state: _State, runs_from: int, *, has_moved: bool) -> dict[str, int] | None:
         """Plans the timer for a clock that runs on from the node's time `runs_from`."""
@@ -471,13 +478,16 @@ def handle_windows_message(
 ) -> Any:
     """Passes a timer or a closed window to its `Windows`, and returns what `on_close` returns.
 
-    Only a class has `on_removal`, which gets the messages of `close_for_removal`.
+    Only a class has `on_removal`, which gets the messages of `former_removals`.
     """
     if not is_from_function(context):
         raise Reject(f"a record from outside must not have the type {WINDOWS_MESSAGE}")
     said = message.as_type(_MESSAGE)
     if on_removal and "removal" in said:
         return on_removal(context)
+    if on_removal and "closed" in said and not context.node_takes_window_stop:
+        # This window has not overtaken, so its object may have ended since.
+        enter(context, lambda ended: ended.awaits == "windows")
 
     for spec in specs:
         if isinstance(spec, Windows) and spec.name == said["windows"]:
@@ -498,46 +508,8 @@ def removal_delay(context: CallContext, names: Iterable[str]) -> timedelta:
                 wait = timer["due"] - _now(context)
                 if "awaits_link" in timer:
                     wait = min(wait, _GRACE)  # The node may fire that timer long before it is due.
-                delay = max(delay, timedelta(milliseconds=wait) + REMOVAL_MARGIN)
+                delay = max(delay, timedelta(milliseconds=wait) + _REMOVAL_MARGIN)
     return delay
-
-
-def close_for_removal(context: CallContext, declared: Iterable[Windows], removal: dict[str, Any]) -> bool:
-    """Closes all windows of the next `Windows`, and sends `removal` behind them. Returns whether it has.
-
-    Shorter windows come first, because their method may add to longer ones. Each `Windows` gets one turn, so
-    a method that adds to its own windows cannot hold the removal up. `rounds` counts the turns that are left.
-    Windows that the call itself has closed come before any turn.
-    """
-    by_size = sorted(declared, key=lambda windows: windows._size)
-    rounds = min(removal["rounds"], len(by_size))
-    while rounds and not context.has_closed_window:
-        # An unreadable state must not prevent its own removal.
-        with suppress(TypeError, ValueError):
-            by_size[-rounds]._close_all(context)
-        rounds -= 1
-    if not by_size or not context.has_closed_window:
-        return False
-
-    # The removal ends as a closed window does, so it overtakes too.
-    message = by_size[0]._message(context, {"due": 0, "removal": {**removal, "rounds": rounds}})
-    windows = [window for window in map(_closed_window, context.sent) if window]
-    others = [effect for effect in context.sent if not _closed_window(effect)]
-    # What the call has sent to its own address is meant for the next object, so it follows the removal.
-    context.sent[:] = [*((encode_message, it) for it in [*map(_as_last, windows), message]), *others]
-    return True
-
-
-def _closed_window(effect: Effect) -> Message | None:
-    sent = None if isinstance(effect, bytes) else effect[1]
-    return sent if isinstance(sent, Message) and sent.value_typename() == WINDOWS_MESSAGE else None
-
-
-def _as_last(window: Message) -> Message:
-    """Marks a closed window as one that a removal follows. The node relies on the order of the keys."""
-    said = window.as_type(_MESSAGE)
-    marked = {"windows": said["windows"], "is_last": True, "closed": said["closed"]}
-    return LazyMessage(window.target_typename, window.target_id, to_value(_MESSAGE, marked))
 
 
 def _takes_two_arguments(function: Any) -> bool:

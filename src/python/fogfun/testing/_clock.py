@@ -7,7 +7,8 @@ from typing import Any, Dict, Iterator, List, Optional, Set, Tuple
 
 from statefun import Message
 
-from .._calls.context import FORGET
+from .._calls.context import END, FORGET
+from .._questions.asking import TOKEN_PREFIX
 
 Address = Tuple[str, str]
 """A function type and an id."""
@@ -100,9 +101,10 @@ class Clock:
 
     def _change_timers(self, sender: Address, sent: Any) -> None:
         token = sent.cancellation_token
-        if sent.is_cancellation_request and token == FORGET:
+        if sent.is_cancellation_request and token in (FORGET, END):
             for timer in list(self._own_timers.get(sender, ())):
-                self.remove(timer)
+                if token == FORGET or not timer.token.startswith(TOKEN_PREFIX):
+                    self.remove(timer)
             return
 
         if held := self.find(sender[1], token):

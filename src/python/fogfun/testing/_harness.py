@@ -33,7 +33,7 @@ from .._questions.answers import EGRESS
 from .._questions.asking import CONTINUATION, QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
-from .._values.typed import CONTENT, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
+from .._values.typed import CONTENT, ENDED_TYPE, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
 from . import _rules
@@ -533,7 +533,7 @@ class Harness:
 
     def _enqueue(self, messages: List[Message], sender: Address) -> None:
         """As on a node, closed windows overtake the messages that wait for their address."""
-        has_closed_window = any(message.typed_value.typename == WINDOWS_MESSAGE for message in messages)
+        has_closed_window = any(message.typed_value.typename in (WINDOWS_MESSAGE, ENDED_TYPE) for message in messages)
         targets = ((message.target_typename, message.target_id) for message, _ in self._waiting)
         must_overtake = has_closed_window and sender in targets
         self._waiting += [(message, sender) for message in messages]
@@ -617,7 +617,8 @@ class Harness:
 def _is_window_of(address: Address, message: Message, sender: Address) -> bool:
     """As on a node, the end of a closed window tells it from a timer that its windows send as a message."""
     value = message.typed_value
-    return sender == address and value.typename == WINDOWS_MESSAGE and value.value.endswith(b"}}")
+    is_window = value.typename == WINDOWS_MESSAGE and value.value.endswith(b"}}")
+    return sender == address and (is_window or value.typename == ENDED_TYPE)
 
 
 def _typename(function: Union[str, Type[Function]]) -> str:
@@ -652,8 +653,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # As a node does, it lets closed windows overtake, and takes carried continuations and short tickets.
-    fields += b"\x30\x01\x40\x01\x48\x01"
+    # As a node does, it lets closed windows overtake, and takes carried continuations, short tickets and endings.
+    fields += b"\x30\x01\x40\x01\x48\x01\x50\x01"
     return wire_field(b"\xc2\x3e", fields)
 
 

@@ -55,8 +55,8 @@ class Forget(unittest.TestCase):
         home = Harness(meter())
         home.publish("up/m1", 5)
         retired = home.publish("retire/m1", "").published
-        self.assertEqual(retired, [("bill/m1", 5), ("bill/m1", 5), ("water/m1/total", None)])
-        self.assertEqual(home.answer("bank", "paid").published, [])
+        self.assertEqual(retired, [("bill/m1", 5), ("water/m1/total", None)])
+        self.assertEqual(home.answer("bank", "paid").published, [("bill/m1", 5)])
         self.assertEqual(home.advance(86_400, schedules=True).published, [])
         self.assertEqual(home.publish("up/m1", 2).published, [("water/m1/total", 2)])
 
@@ -64,7 +64,7 @@ class Forget(unittest.TestCase):
         home = Harness(meter("def expire(self): self.after(5).forget()"))
         home.publish("up/m1", 5)
         home.call("home/meter", "m1", "expire")
-        self.assertEqual(home.advance(7200).published, [("bill/m1", 5), ("water/m1/total", None)])
+        self.assertEqual(home.advance(7200).published, [("water/m1/total", None), ("bill/m1", 5)])
 
     def test_an_own_method_of_that_name_keeps_its_meaning(self) -> None:
         home = Harness(meter("def forget(self): self.total = -1"))

@@ -63,11 +63,11 @@ class Schedules(unittest.TestCase):
     def test_c3_a_rejection_reaches_its_continuation(self) -> None:
         self.assertEqual(logged(crowded().call(*ORDER, "place", 10)), ["too many"])
 
-    def test_c4_a_removal_ends_the_carried_questions(self) -> None:
+    def test_c4_an_ended_object_gets_the_answers_to_its_carried_questions(self) -> None:
         shop = crowded()
         shop.begin("place", 2)
         shop.begin("forget")
-        self.assertEqual(logged(shop.advance(10)), [])
+        self.assertEqual(logged(shop.advance(10)), ["2"])
 
     def test_c5_a_carried_continuation_replies(self) -> None:
         relay = """def relay(self, count: int):

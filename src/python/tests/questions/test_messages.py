@@ -37,7 +37,7 @@ class Node:
         self.limits = limits
         self.removes_rejection = True
         self.takes_carried_continuations = False
-        self.states = {"note": to_typed_value(StringType, "a note"), "_questions": None}
+        self.states = {"note": to_typed_value(StringType, "a note"), "_questions": None, "_ended": None}
         self.tickets: list[str] = []
         self.notes: dict[int, Any] = {}
         self.unread: list[tuple[str, str]] = []

@@ -299,7 +299,7 @@ class DowntimeTest(unittest.TestCase):
 
     def test_a_removal_by_another_object_closes_the_overdue_windows(self):
         harness = self.after_downtime("hours 0, slides 0, expire-by-desk 180")
-        self.assertEqual(results(harness), ["hour 1", "slide 1", "slide 1"])
+        self.assertEqual(results(harness), ["hour 1", "slide 1"])
         self.assert_removed(harness)
 
     def test_a_removal_by_another_object_leaves_the_next_session_alone(self):
@@ -346,10 +346,10 @@ class DowntimeTest(unittest.TestCase):
 
     def test_a_timed_removal_lets_one_window_add_to_another(self):
         edit = ("self.kwh += hour.sum", "self.slides.add(1, hour.start)")
-        for verb in ("expire", "expire-by-desk"):
+        for verb, slides in [("expire", 2), ("expire-by-desk", 1)]:
             harness = self.after_downtime(f"hours 0, slides 0, {verb} 180", edit)
             harness.advance(2 * HOUR)
-            self.assertEqual(results(harness), ["hour 0", "slide 2", "slide 2"])
+            self.assertEqual(results(harness), ["hour 0", *["slide 2"] * slides])
 
     def test_a_timed_removal_follows_a_window_that_the_method_of_another_closes(self):
         closes = ("self.kwh += hour.sum", "self.kwh = 5; self.slides.add(1, START + 5 * 3600)")
@@ -357,7 +357,7 @@ class DowntimeTest(unittest.TestCase):
         for verb in ("expire", "expire-by-desk"):
             harness = self.after_downtime(f"hours 0, slides 0, {verb} 180", closes, reads)
             harness.advance(180)
-            self.assertEqual(results(harness), ["hour 5", *["slide 5"] * 4])
+            self.assertEqual(results(harness), ["hour 5", *["slide 5"] * 3])
 
     def test_a_short_call_lists_each_change_of_a_timer(self):
         effects = run(Harness(load(CHARGER), start=START), "expire 1, stay, expire 2, stay")

@@ -136,11 +136,11 @@ class HarnessTest(unittest.TestCase):
         harness.advance(HOUR)
         self.assertEqual(results(harness), ["hour 2"])
 
-    def test_the_last_window_publishes_no_default_and_its_topics_are_cleared(self) -> None:
+    def test_the_last_window_publishes_no_field_and_its_topics_are_cleared(self) -> None:
         fields = 'kwh: float = Field(0, publish="kwh/{id}")\n    mode: str = Field("a", publish="mode/{id}")'
         harness = Harness(load(CHARGER, ON_TOPIC, ("kwh: float = 0", fields)), start=START)
         published = harness.publish("in/x", "hours 0, forget").published
-        self.assertEqual(published, [("kwh/x", 1), ("kwh/x", None), ("mode/x", None)])
+        self.assertEqual(published, [("kwh/x", None), ("mode/x", None)])
 
     def test_a_removal_that_version_0_1_5_has_stored_reports_the_open_windows(self) -> None:
         harness = ChargerHarness()
@@ -149,7 +149,7 @@ class HarnessTest(unittest.TestCase):
         harness._pass_on(LazyMessage("home/charger", "x", stored), ("home/charger", "x"))
         harness.deliver()
         harness.publish("in/x", "bill")
-        self.assertEqual(results(harness), ["day 1", "hour 1", "bill 0"])
+        self.assertEqual(results(harness), ["hour 1", "day 1", "bill 0"])
 
     def test_a_late_reading_names_the_silence_and_says_how_to_keep_its_call(self) -> None:
         harness = ChargerHarness()

@@ -243,14 +243,14 @@ fn a_removal_that_waits_can_be_cancelled() {
 #[test]
 fn a_removal_by_another_object_closes_the_overdue_windows() {
     let mut node = ChargerNode::after_downtime("hours 0, slides 0, expire-by-desk 180");
-    assert_eq!(node.wait(0), ["hour 1", "slide 1", "slide 1"]);
+    assert_eq!(node.wait(0), ["hour 1", "slide 1"]);
     assert!(node.stored().is_empty());
 }
 
 #[test]
 fn a_timed_removal_follows_a_window_that_the_method_of_another_window_closes() {
     let mut node = ChargerNode::after_downtime("hours 0, slides 0, at-hour slides 300, expire-by-desk 180");
-    assert_eq!(node.wait(3), ["hour 1", "slide 1", "slide 1", "slide 1", "slide 1"]);
+    assert_eq!(node.wait(3), ["hour 1", "slide 1", "slide 1", "slide 1"]);
     assert_eq!(node.stored(), [""; 0]);
 }
 

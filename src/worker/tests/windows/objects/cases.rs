@@ -141,6 +141,7 @@ struct Session {
 
 #[function("test/session")]
 impl Session {
+    const BILL: Output<u32> = Output::new("bill/{id}");
     const HOURS: Windows = Windows::tumbling("hours", Duration::from_secs(3600));
 
     #[on("end/{id}")]
@@ -152,17 +153,18 @@ impl Session {
     }
 
     #[on_window(Self::HOURS)]
-    fn hour(&mut self, _hour: Window) {
+    fn hour(&mut self, cx: &mut Cx<Self>, _hour: Window) {
         self.kwh += self.tariff;
+        cx.publish(Self::BILL, self.kwh);
     }
 }
 
 #[test]
-fn the_last_window_has_the_fields_of_the_removing_call_and_publishes_no_default() {
+fn the_last_window_has_the_fields_of_the_removing_call_and_publishes_none() {
     let mut harness = Harness::new(App::new("test").with::<Session>()).unwrap();
     let published = harness.publish("end/x", "7").unwrap().published;
     let published: Vec<_> = published.iter().map(|sent| sent.payload.as_str()).collect();
-    assert_eq!(published, ["7", "", ""]);
+    assert_eq!(published, ["", "", "7"]);
     assert_eq!(harness.object::<Session>("x").unwrap().tariff, 0);
 }
 

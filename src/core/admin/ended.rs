@@ -1,0 +1,191 @@
+//! The state `_ended`, which keeps the ended objects of an id until their last methods have run.
+//!
+//! Each object is a line of JSON, followed by the contents of its values. The messages that an ended object
+//! sends to itself have the same form. docs/internals/protocols/endings.md describes both.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use super::{questions, windows};
+use crate::value::{TypedValue, json};
+
+pub const STATE: &str = "_ended";
+/// The type of the state, and of the messages.
+pub const TYPENAME: &str = "fogfun.types/ended";
+
+#[derive(Serialize, Deserialize, Default, Debug, PartialEq)]
+#[serde(default)]
+pub struct Ended {
+    /// Begins with the time of the ending. The note about objects in dead letters has no name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: String,
+    #[serde(skip)]
+    pub states: BTreeMap<SmolStr, TypedValue>,
+    /// The closed windows and the failed continuations that have yet to run.
+    #[serde(skip)]
+    pub waiting: Vec<TypedValue>,
+    /// How many of its `Windows` have had their turn.
+    #[serde(skip_serializing_if = "is_default")]
+    pub turn: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub asks_left: usize,
+    /// Whether `on_forget` has yet to run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub calls_last: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits: Option<MarkerPlace>,
+    /// `None` in the state, and in a message that is the whole object.
+    #[serde(skip_serializing_if = "is_default")]
+    pub role: Option<Role>,
+    /// In the note, how many objects with open questions are dead letters.
+    #[serde(skip_serializing_if = "is_default")]
+    pub away: usize,
+    /// In the note, the times of their first and their last question.
+    #[serde(skip_serializing_if = "is_default")]
+    pub asked: Option<(u64, u64)>,
+}
+
+/// What the marker that is under way follows.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum MarkerPlace {
+    Step,
+    /// The windows that have closed before the ending, where they do not overtake.
+    Windows,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// One waiting message, with a copy of the fields.
+    Step,
+    Marker,
+}
+
+/// The line of JSON. Each value has a name, a type and a length. A waiting message has no name.
+#[derive(Serialize, Deserialize)]
+struct Head<E> {
+    #[serde(flatten)]
+    ended: E,
+    values: Vec<(SmolStr, SmolStr, usize)>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Ended {
+    pub fn encode(&self) -> Vec<u8> {
+        let states = self.states.iter().map(|(name, value)| (name.clone(), value));
+        let all: Vec<_> =
+            states.chain(self.waiting.iter().map(|value| (SmolStr::default(), value))).collect();
+        let values =
+            all.iter().map(|(name, it)| (name.clone(), it.typename.clone(), it.bytes().len())).collect();
+
+        let mut bytes = json::encode(TYPENAME, &Head { ended: self, values }).to_vec();
+        bytes.push(b'\n');
+        for (_, value) in all {
+            bytes.extend_from_slice(value.bytes());
+        }
+        bytes
+    }
+
+    /// Returns the first object and the bytes behind it. `None` if they are empty, truncated or malformed.
+    pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (line, mut rest) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n')? + 1);
+        let Head::<Self> { mut ended, values } = serde_json::from_slice(line).ok()?;
+        for (name, typename, length) in values {
+            let content = rest.split_off(..length)?;
+            let value =
+                TypedValue { typename, value: Some(content.to_vec().into()), ..TypedValue::default() };
+            if name.is_empty() {
+                ended.waiting.push(value);
+            } else {
+                ended.states.insert(name, value);
+            }
+        }
+        Some((ended, rest))
+    }
+
+    /// The content of the state `_questions`, which is empty unless a question is open.
+    pub fn questions(&self) -> &[u8] {
+        self.states.get(questions::STATE).map_or(&[], TypedValue::bytes)
+    }
+}
+
+/// Returns the Unix microseconds with which a ticket or the name of an ended object begins.
+pub fn time_of(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.split_once('-')?.0, 16).ok()
+}
+
+/// Whether a node delivers a message before the others that wait for its address.
+#[inline]
+pub fn overtakes(message: &TypedValue) -> bool {
+    windows::is_closed_window(message) || message.typename == TYPENAME
+}
+
+/// Describes the state or a message of ended objects, or else [of windows](windows::text), for the operator.
+pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Option<String> {
+    if typename != TYPENAME {
+        return windows::text(typename, bytes, time);
+    }
+
+    let mut texts = Vec::new();
+    let mut rest = bytes;
+    while let Some((ended, after)) = Ended::decode(rest) {
+        texts.push(text_of(&ended, time));
+        rest = after;
+    }
+    if !rest.is_empty() {
+        texts.push(if texts.is_empty() { "an ended object" } else { "more ended objects" }.to_owned());
+    }
+    Some(texts.join("; "))
+}
+
+fn text_of(ended: &Ended, time: &dyn Fn(u64) -> String) -> String {
+    let Some(ended_us) = time_of(&ended.name) else {
+        return format!("dead letters have {} of the ended objects", ended.away);
+    };
+    let tell = |value: &TypedValue| {
+        let (typename, bytes) = (value.typename.as_str(), value.bytes());
+        windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes))
+    };
+    let next = ended.waiting.first().or_else(|| ended.states.get(questions::STATE)).and_then(tell);
+    let doing = next.unwrap_or_else(|| match (ended.role, ended.awaits) {
+        (Some(Role::Marker), _) => "the next step".to_owned(),
+        (_, Some(_)) => "a method is due".to_owned(),
+        (_, None) => "on_forget".to_owned(),
+    });
+    format!("ended at {}: {doing}", time(ended_us / 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As Python writes it. The content of `cents` is no text, and has a line break.
+    const CART: &[u8] = b"{\"name\": \"f4240-1f\", \"asks_left\": 110, \"calls_last\": true, \"values\": \
+        [[\"_questions\", \"fogfun.types/questions\", 55], [\"cents\", \"io.statefun.types/long\", 2]]}\n\
+        {\"1-2\":{\"then\":{\"method\":\"priced\"},\"answers\":[null]}  }\xff\n";
+
+    #[test]
+    fn an_object_of_python_is_read_and_written_without_escapes() {
+        let two = [CART, CART].concat();
+        let (cart, rest) = Ended::decode(&two).unwrap();
+        assert_eq!(rest, CART);
+        assert_eq!(cart.states["cents"].bytes(), b"\xff\n");
+        assert!(cart.encode().len() <= CART.len());
+        assert_eq!(Ended::decode(&cart.encode()), Some((cart, &[][..])));
+    }
+
+    #[test]
+    fn the_text_says_what_each_object_waits_for_as_far_as_the_bytes_go() {
+        let told = |bytes: &[u8]| text(TYPENAME, bytes, &|ms| format!("{ms} ms")).unwrap();
+        let two = [CART, CART].concat();
+        assert_eq!(told(CART), "ended at 1000 ms: priced() waits for an answer");
+        assert_eq!(told(&two[..two.len() - 1]), format!("{}; more ended objects", told(CART)));
+        assert_eq!(told(&CART[..40]), "an ended object");
+    }
+}

@@ -1,0 +1,223 @@
+//! Ends an object. Its id is free at once, and its remaining methods run on its own fields.
+//!
+//! ```text
+//! forget() ─► open questions ─► the shortest windows ─► their questions ─► … ─► `on_forget` ─► gone
+//! ```
+//! Each closed window is a step, which travels as a message with a copy of the fields. A marker behind it
+//! begins the next step, so a dead letter holds nothing up. docs/internals/protocols/endings.md has the
+//! schedules.
+
+mod entered;
+
+use fogfun_core::admin::ended::{self, Ended, MarkerPlace, Role, time_of};
+use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
+use fogfun_core::admin::questions::CONTINUATION_TYPENAME;
+use fogfun_core::admin::windows::is_closed_window;
+use fogfun_core::function::effects::StateValue;
+use fogfun_core::function::removals::{last_messages, removal_delay};
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::{Context, FunctionError, TypedValue};
+use smol_str::SmolStr;
+
+pub(crate) use self::entered::{Entered, Guest};
+use crate::Result;
+use crate::call::{CallMessage, StoredCall};
+use crate::class::Method;
+use crate::encoding::json_value;
+use crate::questions::{QUESTIONS_STATE, open_tickets};
+use crate::served_class::ServedClass;
+
+const STATE: SmolStr = SmolStr::new_static(ended::STATE);
+/// In how many calls an ended object may ask. Chosen: enough for a chain of lookups behind each open question
+/// and each window, and for reading many pages.
+const ASKS: usize = 100;
+const ASKS_PER_MESSAGE: usize = 10;
+/// The room that `_ended` keeps for its note, and for the role of a message.
+const SPARE_BYTES: usize = 200;
+
+/// Lets the object's own timer for `forget` wait for the windows that an outage delays, since the object can
+/// still cancel it. Returns whether it waits.
+pub(crate) fn postpone_removal(context: &mut Context<'_>, served: &ServedClass, key: &str) -> Result<bool> {
+    let mut longest = None;
+    for name in served.class.methods.iter().filter_map(Method::windows) {
+        longest = longest.max(removal_delay(context, name)?);
+    }
+    let Some(delay) = longest.filter(|_| context.caller() == Some(context.self_address())) else {
+        return Ok(false);
+    };
+
+    let timer = own_timer(context, key);
+    let token = timer.token(context.self_address());
+    context.send_after_with_token(delay, timer.to, forget_message(key)?, &token)?;
+    Ok(true)
+}
+
+/// Returns the message that calls `forget`.
+pub(crate) fn forget_message(key: &str) -> Result<TypedValue> {
+    Ok(json_value(CALL_TYPENAME, &serde_json::to_vec(&stored_call(key))?))
+}
+
+pub(crate) fn own_timer(context: &Context<'_>, key: &str) -> CallMessage {
+    CallMessage { to: context.self_address().clone(), call: stored_call(key), key: SmolStr::new(key) }
+}
+
+fn stored_call(key: &str) -> StoredCall {
+    let key = (!key.is_empty()).then(|| SmolStr::new(key));
+    StoredCall { method: SmolStr::new_static("forget"), key, ..StoredCall::default() }
+}
+
+/// Whether a method may have to run after the ending, and so needs the fields.
+pub(crate) fn has_more_to_do(context: &mut Context<'_>, served: &ServedClass) -> Result<bool> {
+    let has_windows = served.class.methods.iter().any(|method| method.windows().is_some());
+    let has_questions = context.stored(&SmolStr::new_static(QUESTIONS_STATE), |_| ())?.is_some();
+    Ok(has_windows || has_questions || served.last_method().is_some())
+}
+
+/// Ends a call that has asked for the end of its object.
+pub(crate) fn end(context: &mut Context<'_>, served: &ServedClass) -> Result {
+    let others = stored_objects(context)?;
+    let mut objects = None;
+    if has_more_to_do(context, served)? {
+        let mut ended = new_object(context, served, &others)?;
+        let has_windows = served.windows_by_size().iter().any(|name| ended.states.contains_key(*name));
+        let follows = (has_windows && !context.is_on_node()).then_some(MarkerPlace::Windows);
+        objects = Some(advance(context, served, &mut ended, [&others, &[]], follows, false)?);
+    }
+
+    let objects = objects.as_ref().unwrap_or(&others);
+    served.free_id(context, if objects.is_empty() { FORGET_TOKEN } else { END_TOKEN })?;
+    if *objects == others { Ok(()) } else { store_objects(context, objects) }
+}
+
+fn new_object(context: &mut Context<'_>, served: &ServedClass, others: &[u8]) -> Result<Ended> {
+    let mut ended = Ended { waiting: context.take_messages(is_own_step), ..Ended::default() };
+    for name in served.states() {
+        let value = context.stored(&name, value_of)?;
+        ended.states.extend(value.map(|value| (name, value)));
+    }
+
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(others), &ended.encode());
+    ended.name = format!("{:x}-{checksum:x}", context.now().timestamp().as_microsecond());
+    ended.calls_last = served.last_method().is_some() && !ended.states.is_empty();
+    ended.asks_left = ASKS + ASKS_PER_MESSAGE * open_tickets(ended.questions())?.1;
+    Ok(ended)
+}
+
+fn value_of(stored: &StateValue) -> TypedValue {
+    TypedValue::new(stored.typename.clone(), stored.value.clone())
+}
+
+/// Whether a message must run on the object that has sent it.
+fn is_own_step(message: &TypedValue) -> bool {
+    is_closed_window(message) || message.typename == CONTINUATION_TYPENAME
+}
+
+/// Begins the object's next step, if it can. Returns the new content of `_ended`.
+fn advance(
+    context: &mut Context<'_>,
+    served: &ServedClass,
+    ended: &mut Ended,
+    [before, after]: [&[u8]; 2],
+    follows: Option<MarkerPlace>,
+    has_come_back: bool,
+) -> Result<Vec<u8>> {
+    let by_size = served.windows_by_size();
+    let is_idle = ended.awaits.is_none() && follows.is_none();
+    let has_nothing = |ended: &Ended| is_idle && ended.waiting.is_empty() && ended.questions().is_empty();
+
+    // Each `Windows` gets one turn, so a method that adds to its own windows cannot hold the ending up.
+    while has_nothing(ended)
+        && let Some(name) = by_size.get(ended.turn)
+    {
+        ended.turn += 1;
+        ended.waiting = ended.states.remove(*name).map_or(Vec::new(), |it| last_messages(name, it.bytes()));
+        ended.asks_left = ended.asks_left.max(ASKS + ASKS_PER_MESSAGE * ended.waiting.len());
+    }
+
+    if has_nothing(ended) {
+        if ended.calls_last {
+            ended.asks_left = ASKS;
+            send(context, ended)?;
+        }
+        return Ok([before, after].concat());
+    }
+
+    if before.len() + ended.encode().len() + after.len() + SPARE_BYTES > context.value_bytes_max() {
+        return send_away(context, ended, &[before, after].concat(), has_come_back);
+    }
+
+    if is_idle && !ended.waiting.is_empty() {
+        let mut states = ended.states.clone();
+        states.retain(|name, _| served.fields.iter().any(|field| field.state == *name));
+        let waiting = vec![ended.waiting.remove(0)];
+        let name = ended.name.clone();
+        send(
+            context,
+            &Ended { name, states, waiting, asks_left: ASKS, role: Some(Role::Step), ..Ended::default() },
+        )?;
+        send_marker(context, ended, MarkerPlace::Step)?;
+    } else if let Some(place) = follows {
+        send_marker(context, ended, place)?;
+    }
+    Ok([before, &ended.encode(), after].concat())
+}
+
+/// Lets an object for which `_ended` has no room become a dead letter.
+fn send_away(
+    context: &mut Context<'_>,
+    ended: &mut Ended,
+    others: &[u8],
+    has_come_back: bool,
+) -> Result<Vec<u8>> {
+    if has_come_back {
+        return Err(FunctionError::terminal(
+            "too many ended objects of this id wait at once. Retry this dead letter when they have finished, and \
+             give each session its own id",
+        ));
+    }
+    ended.awaits = None;
+    send(context, ended)?;
+    with_note(others, 1, ended)
+}
+
+/// Counts an object with open questions that leaves `_ended` or comes back. The note stands first.
+fn with_note(objects: &[u8], change: isize, ended: &Ended) -> Result<Vec<u8>> {
+    if ended.questions().is_empty() {
+        return Ok(objects.to_vec());
+    }
+
+    let note = Ended::decode(objects).filter(|(first, _)| first.name.is_empty());
+    let (mut note, rest) = note.unwrap_or((Ended::default(), objects));
+    for time in open_tickets(ended.questions())?.0.iter().filter_map(|ticket| time_of(ticket)) {
+        let (first, last) = note.asked.unwrap_or((time, time));
+        note.asked = Some((first.min(time), last.max(time)));
+    }
+    note.away = note.away.saturating_add_signed(change);
+    Ok(if note.away > 0 { [&note.encode(), rest].concat() } else { rest.to_vec() })
+}
+
+fn send_marker(context: &mut Context<'_>, ended: &mut Ended, place: MarkerPlace) -> Result {
+    ended.awaits = Some(place);
+    send(context, &Ended { name: ended.name.clone(), role: Some(Role::Marker), ..Ended::default() })
+}
+
+fn send(context: &mut Context<'_>, ended: &Ended) -> Result {
+    let content = ended.encode();
+    let limit = context.value_bytes_max();
+    if ended::TYPENAME.len() + content.len() > limit {
+        return Err(FunctionError::terminal(format!(
+            "this object cannot end, because it has {} bytes with its open questions and windows; the limit is \
+             {limit}. Empty its large fields before `forget()`",
+            content.len()
+        )));
+    }
+    context.send(context.self_address().clone(), json_value(ended::TYPENAME, &content))
+}
+
+fn stored_objects(context: &mut Context<'_>) -> Result<Vec<u8>> {
+    Ok(context.stored(&STATE, |stored| stored.value.to_vec())?.unwrap_or_default())
+}
+
+fn store_objects(context: &mut Context<'_>, objects: &[u8]) -> Result {
+    context.store(&STATE, (!objects.is_empty()).then(|| json_value(ended::TYPENAME, objects)))
+}

@@ -1,0 +1,87 @@
+"""Tests that each session has one right bill while boards fail. `run` beside it starts it."""
+
+from __future__ import annotations
+
+import os
+import pathlib
+import random
+import sys
+import time
+
+from carts import PYTHON, Carts
+from processes import Bed, Node, attempts, claim, cluster_options, crash_leader, serving, until
+
+APP = pathlib.Path(__file__).with_name("app.py").read_text()
+# What the last release can run. It reports a session's last window at the removal.
+RELEASED_EDITS = [
+    (" on_forget,", ""),
+    ("    @on_forget\n", ""),
+    ("self.look_up(int(hour.sum))", "self.cents += int(hour.sum)\n        self.finish()"),
+    ("@on_window(3600)", "@on_window(366 * 86400, step=366 * 86400)"),
+]
+KILLS = 8
+
+
+def start(bed: Bed, module: str, boards: list[tuple[str, list[str]]]) -> list[Node]:
+    """Each board has a program and its variables."""
+    file = bed.write("module.yaml", module)
+    options = cluster_options(bed, boards[0][0], len(boards))
+    nodes = [
+        Node(bed, program, f"board{number}", file, *options[number], through=["env", *variables])
+        for number, (program, variables) in enumerate(boards)
+    ]
+    until("the node has subscribed", lambda: serving(nodes).is_subscribed())
+    return nodes
+
+
+def kill_while_ending(carts: Carts, nodes: list[Node], verbs: tuple[str, ...]) -> None:
+    carts.send([random.choice("abc") for _ in range(150)], verbs)
+    time.sleep(random.uniform(0, 0.1))
+    crash_leader(nodes)
+
+
+def try_kills(language: str, program: str, documents: str) -> None:
+    with Bed() as bed:
+        carts = Carts(bed)
+        bed.write("app.py", APP)
+        nodes = start(bed, carts.module + documents, [(program, ["OBJECTS=cart"])] * 3)
+        for _ in range(KILLS):
+            kill_while_ending(carts, nodes, ("buy", "use", "buy"))
+            carts.check()
+
+        until("nothing is left", lambda: "home/cart" not in serving(nodes).ask("state", "list"))
+        claim(f"{carts.check()} sessions in {language} have their own bills after {KILLS} takeovers")
+
+
+def try_last_release(program: str, earlier: str, sources: str) -> None:
+    with Bed() as bed:
+        carts = Carts(bed)
+        app = APP
+        for old, new in RELEASED_EDITS:
+            assert old in app, old
+            app = app.replace(old, new)
+        bed.write("app.py", app)
+        released = (earlier, [f"PYTHONPATH={sources}/src/python"])
+        nodes = start(bed, carts.module + PYTHON, [(program, []), released, released])
+
+        takeovers = set()
+        for _ in attempts("each version has taken over from the other", seconds=1200):
+            if {(True, False), (False, True)} <= takeovers:
+                break
+            was_new = serving(nodes) is nodes[0]
+            kill_while_ending(carts, nodes, ("use",))
+            carts.check()
+            takeovers.add((was_new, serving(nodes) is nodes[0]))
+        claim(f"{carts.check()} sessions have their bills while this version and the last take turns")
+
+
+def main() -> None:
+    fogfun, objects, earlier, sources = sys.argv[1:]
+    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
+    try_kills("Python", fogfun, PYTHON)
+    try_kills("Rust", objects, "")
+    try_last_release(fogfun, earlier, sources)
+
+
+if __name__ == "__main__":
+    main()
