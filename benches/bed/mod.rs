@@ -345,6 +345,7 @@ pub fn publish(topic: &str, payload: &[u8], qos: Qos, id: u16, out: &mut BytesMu
         correlation_data: None,
         user_properties: &[],
         message_id: None,
+        expiry_s: None,
     };
     write_publish(&packet, Protocol::V5, out);
 }

@@ -158,6 +158,8 @@ explain! {
              back, or raise its `queueBytesMax`.";
         ClientQueueFull =>
             "A subscriber's queue has reached `queueBytesMax`, and has lost its oldest records.";
+        ResultsExpired =>
+            "A subscriber of the listener came back after a result's `giveUpAfter`, and did not get it.";
         PacketTooLarge =>
             "A packet exceeds `packetBytesMax` or [another limit](listener.md#limits). Under MQTT 3.1.1, \
              such a record is acknowledged and dropped.";
@@ -626,6 +628,8 @@ explain! {
              field, and so does `status` if the method has skipped all its recent records.";
         RecordsRefused, RepliesOverHttp =>
             "An HTTP ingress refused a record, or a function replied to the HTTP client that sent one.";
+        RepliesNotKept =>
+            "A reply exceeded [its bounds](http.md#idempotency-keys), so a repeat of its request gets `repeated`.";
         FieldsLeftOut => "A field of an InfluxDB point was omitted, because it was null, NaN or infinite.";
         OperationsEnded => "An asynchronous operation finished.";
         QuestionsFailed =>

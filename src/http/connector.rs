@@ -1,8 +1,8 @@
 //! An HTTP port as a [`Connector`]. The HTTP server parses requests, and passes their records to it.
 //!
 //! The connector runs on every worker, and a record goes to the worker that owns its target, which also
-//! stores the target's idempotency keys. As in StateFun's playground, replies and fetchable records are not
-//! durable.
+//! stores the target's idempotency keys and their replies. As in StateFun's playground, fetchable records are
+//! not durable.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::{ConnectorStatus, flow_keys};
 use fogfun_core::connector::id::DeduplicationKey;
 use fogfun_core::connector::io::DriverMessage;
+use fogfun_core::connector::replies::{REPLY_TYPE, keyed_client};
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorPlacement, ConnectorRole, ConnectorStart, DecodedRecord,
     DryRunSubstitute, OfferOutcome, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
@@ -18,7 +19,7 @@ use fogfun_core::connector::{
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::{Address, TypeName, TypedValue};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
 
 use super::config::{AllowedTargets, HttpConfig, HttpIngress, HttpRole};
 
@@ -39,6 +40,25 @@ pub struct PostedRecord {
     pub idempotency: Option<(Vec<u8>, u16)>,
     /// The address for the function's reply.
     pub reply_to: Option<Address>,
+}
+
+impl PostedRecord {
+    /// Returns the reply address of a request with an idempotency key. Only a repeat by the same user has it
+    /// too, since the hash includes the properties.
+    pub fn keyed_client(&self) -> Option<Address> {
+        let (key, _) = self.idempotency.as_ref()?;
+        let headers = self.headers.iter().flat_map(|headers| headers.iter());
+        let headers = headers.filter(|(name, _)| *name == METHOD || name.starts_with("property."));
+        let Self { target, value, .. } = self;
+        let parts = [target.function_type().as_str().as_bytes(), target.id().as_bytes(), key, value.bytes()];
+
+        let mut hash = Xxh3Default::new();
+        for part in parts.into_iter().chain(headers.flat_map(|(name, value)| [name.as_bytes(), value])) {
+            hash.update(&(part.len() as u64).to_le_bytes());
+            hash.update(part);
+        }
+        Address::new(REPLY_TYPE, &keyed_client(hash.digest128(), target.key_group())).ok()
+    }
 }
 
 /// A message from the worker to the HTTP server, which is sent only after the commit.

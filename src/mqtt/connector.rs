@@ -124,7 +124,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn follows_clock(&self) -> bool {
-        self.give_up_after().is_some()
+        matches!(&self.role, Role::Egress(egress) if egress.give_up_after.is_some())
     }
 
     /// Measurements for Home Assistant are readings, unless the application itself subscribes to them.

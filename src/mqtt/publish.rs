@@ -1,6 +1,8 @@
 //! The records that an MQTT egress publishes and an MQTT ingress receives, whether through a broker or the
 //! listener.
 
+use std::num::NonZeroU64;
+
 use bytes::Bytes;
 use fogfun_core::connector::MessageId;
 use fogfun_core::value::payload::Payload;
@@ -21,6 +23,9 @@ pub struct OutboxRecord {
     /// The MQTT 5 properties: first response topic and correlation data, under the reserved names of
     /// [`Headers`](fogfun_core::value::message::Headers), then the user properties in order.
     pub properties: Vec<(String, String)>,
+    /// When `giveUpAfter` ends, in milliseconds of runtime time. A retained record has none, because a broker
+    /// would delete its value then.
+    pub expires_at_ms: Option<NonZeroU64>,
 }
 
 /// The property names that stand for MQTT 5's Response Topic and Correlation Data, not for user properties.
@@ -47,6 +52,7 @@ impl OutboxRecord {
             retain: false,
             message_id: MessageId::NONE,
             properties: Vec::new(),
+            expires_at_ms: None,
         }
     }
 

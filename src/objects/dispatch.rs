@@ -26,6 +26,7 @@ use fogfun_core::admin::objects::{
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::connector::replies::REFUSED;
 use fogfun_core::function::removals::{Removal, is_last_window};
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
@@ -48,7 +49,7 @@ use crate::former_removals::{Rest, end_or_remove, follow_windows};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
-use crate::rejection::is_rejection;
+use crate::rejection::{is_rejection, refused_status};
 use crate::served_class::ServedClass;
 
 /// The function that routes messages to the methods of one type of object. Each worker has its own.
@@ -120,6 +121,9 @@ fn finish(
     let outcome = match (called, reply) {
         (Ok(Some(returned)), Some(reply)) => Ok(reply.send_value(context, returned)?),
         (Ok(_), _) => Ok(()),
+        (Err(NoResultReason::Error(error)), reply) if let Some(status) = refused_status(&error) => {
+            reply.map_or(Ok(()), |reply| Ok(reply.send_refusal(context, status, &error.to_string())?))
+        }
         // The method returned an error, but its changes are still stored below. The caller may discard them.
         (Err(error @ NoResultReason::Error(_)), _) => Err(error),
         (Err(stop), _) => return Err(stop),
@@ -254,7 +258,7 @@ impl MethodDispatcher {
         match (self.call(context, index, message, ArgumentSource::Request(message), reply.clone()), reply) {
             (Err(NoResultReason::Error(error)), Some(reply)) if is_rejection(&error) => {
                 context.forget_effects();
-                Ok(reply.send_refusal(context, &error.to_string())?)
+                Ok(reply.send_refusal(context, REFUSED, &error.to_string())?)
             }
             (other, _) => other,
         }
@@ -502,24 +506,16 @@ impl MethodDispatcher {
         }
 
         let StoredQuestion { then, answers, reply, .. } = question;
-        let checkpoint = reply.as_ref().map(|_| context.checkpoint());
         let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {
                 Err(NoResultReason::Skipped(format!("rejected, but no caller is waiting: {error}")))
             }
             (Err(NoResultReason::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
-                Ok(reply.send_refusal(context, &error.to_string())?)
+                Ok(reply.send_refusal(context, REFUSED, &error.to_string())?)
             }
-            (Err(NoResultReason::Error(error)), Some(reply)) if error.is_terminal() => {
-                if let Some(checkpoint) = checkpoint.filter(|_| reply.is_client()) {
-                    // An HTTP client is not told the reason. So run the continuation again without a caller,
-                    // to record the error as a dead letter.
-                    context.restore(checkpoint);
-                    let mut open: StoredQuestion = parse(message)?;
-                    open.reply = None;
-                    context.send(context.self_address().clone(), open.continuation()?)?;
-                }
+            // An HTTP client is not told the reason, so that needs a dead letter.
+            (Err(NoResultReason::Error(error)), Some(reply)) if error.is_terminal() && !reply.is_client() => {
                 Ok(reply.send_failure(context, &error.to_string(), false)?)
             }
             (other, _) => other,

@@ -16,6 +16,7 @@ use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::compute::helper::FunctionSource;
 use fogfun_core::connector::format::PayloadFormat;
 use fogfun_core::connector::id::SeenMessageIds;
+use fogfun_core::connector::replies::{REFUSED, read_refusal};
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemoryState};
@@ -299,10 +300,9 @@ impl Harness {
 
     fn note_reply(&mut self, reply: &TypedValue) -> Result {
         if reply.typename == REFUSAL_TYPENAME {
-            return crate::reject(format!(
-                "the request is refused: {}",
-                String::from_utf8_lossy(reply.bytes())
-            ));
+            let (status, reason) = read_refusal(reply.bytes());
+            let with = if status == REFUSED { String::new() } else { format!(" with {status}") };
+            return crate::reject(format!("the request is refused{with}: {reason}"));
         }
         if reply.typename != FAILURE_TYPENAME {
             let body = PayloadFormat::Text.encode(reply).map_err(|error| error.to_string())?;

@@ -74,7 +74,7 @@ pub use harness::{Effects, Harness, Sent};
 pub use object::Object;
 pub use outputs::{FilledOutput, Output, Request, Service, Task};
 pub use questions::{Answer, Ask};
-pub use rejection::reject;
+pub use rejection::{refuse, reject};
 
 /// What a method or a task returns if it can fail.
 pub type Result<T = (), E = FunctionError> = std::result::Result<T, E>;
@@ -88,7 +88,7 @@ pub mod prelude {
     };
 
     pub use crate::{Answer, App, Call, Cx, Harness, Object, Output, Reply, Result, Service, State, Task};
-    pub use crate::{function, reject};
+    pub use crate::{function, refuse, reject};
 }
 
 /// What the code of the macros uses. It may change in any version.

@@ -1,4 +1,4 @@
-//! [`reject`], by which a method refuses a message for a reason of its own.
+//! [`reject`] and [`refuse`], by which a method declines a message for a reason of its own.
 
 use std::error::Error;
 use std::fmt;
@@ -52,22 +52,51 @@ pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
     Err(rejection(reason.into()))
 }
 
-pub(crate) fn rejection(reason: String) -> FunctionError {
-    FunctionError::caused_by("", Rejection(reason)).into_terminal()
+/// Answers a waiting HTTP client with a status from 400 to 499, and **keeps what the method has done**.
+///
+/// An object or an operator that waits gets the reason as a failure. Without a caller, it is dropped like any
+/// value that a method returns.
+///
+/// # Errors
+/// Always.
+pub fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T> {
+    if !(400..500).contains(&status) {
+        return Err(FunctionError::terminal(format!(
+            "`refuse` takes a status from 400 to 499, not {status}"
+        )));
+    }
+    Err(FunctionError::caused_by("", Rejection { reason: reason.into(), status: Some(status) })
+        .into_terminal())
 }
 
-/// Whether the error comes from `reject`. Other errors may quote a service or the node, and are meant for the
-/// operator.
+pub(crate) fn rejection(reason: String) -> FunctionError {
+    FunctionError::caused_by("", Rejection { reason, status: None }).into_terminal()
+}
+
+/// Whether the error comes from `reject` or `refuse`. Other errors may quote a service or the node, and are
+/// meant for the operator.
 pub(crate) fn is_rejection(error: &FunctionError) -> bool {
-    std::iter::successors(error.source(), |cause| (*cause).source()).any(|cause| cause.is::<Rejection>())
+    rejection_in(error).is_some()
+}
+
+/// Returns the status, if the error comes from `refuse`.
+pub(crate) fn refused_status(error: &FunctionError) -> Option<u16> {
+    rejection_in(error)?.status
+}
+
+fn rejection_in(error: &FunctionError) -> Option<&Rejection> {
+    std::iter::successors(error.source(), |cause| (*cause).source()).find_map(|cause| cause.downcast_ref())
 }
 
 #[derive(Debug)]
-struct Rejection(String);
+struct Rejection {
+    reason: String,
+    status: Option<u16>,
+}
 
 impl fmt::Display for Rejection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
+        formatter.write_str(&self.reason)
     }
 }
 

@@ -416,6 +416,14 @@ fn a_cancelled_timer_that_fires_after_a_crash_is_found() {
 }
 
 #[test]
+fn a_reply_that_leaves_without_being_stored_is_found() {
+    found_and_passes_without(
+        |seed| SimulationCase::planted(seed, PlantedMistake::ForgetsReplies),
+        "but not stored",
+    );
+}
+
+#[test]
 fn a_window_that_is_handled_again_after_a_crash_is_found() {
     found_and_passes_without(
         |seed| SimulationCase::planted(seed, PlantedMistake::ForgetsTombstone),

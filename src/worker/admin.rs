@@ -510,8 +510,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.offload.discard_response(index);
         self.too_large.look_again(index, &mut self.instances);
         self.consume_first(now, index);
+        if let Some(dropped) = self.instances.at(index).mailbox.pop().filter(|_| was_waiting) {
+            self.reply_with_failure(now, &dropped.envelope);
+        }
         let instance = self.instances.at(index);
-        instance.mailbox.forget_first();
         if instance.status() == SchedulingState::Unbound && instance.mailbox.is_empty() {
             self.instances.set_status(index, SchedulingState::Idle);
         }

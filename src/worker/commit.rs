@@ -12,6 +12,7 @@
 //! - Arrival counters are written when the section is complete, because late messages use numbers too.
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::OBJECT_ANSWER_TYPENAME;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::io::ConnectorInput;
 use fogfun_core::function::OperationOutcome;
@@ -104,7 +105,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         complete_answer(&mut message, &mut self.timers, &self.storage);
         let group = message.target.key_group();
         if *message.target.function_type() == REPLY_TYPE {
-            return self.deliver(now, group, message);
+            if message.argument.typename == OBJECT_ANSWER_TYPENAME {
+                return self.deliver(now, group, message);
+            }
+            self.epochs.mark_dirty(now);
+            return self.reply(now, message.target.id(), message.argument, is_late);
         }
         let arrival = self.connectors.next_arrival_at(&message.target, group, &mut self.storage);
         self.epochs.add_dirty(credit_of(&message) as usize);

@@ -6,6 +6,7 @@
 
 mod archive;
 mod message_ids;
+mod replies;
 
 use embassy_time::Instant;
 use fogfun_core::connector::RENEWAL_MS;
@@ -15,6 +16,7 @@ use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
 
 pub(crate) use self::message_ids::MessageIdCheck;
+pub(crate) use self::replies::{EarlierRequest, ReplyTallies};
 use super::storage::Storage;
 use super::{InvocationMonitor, Worker};
 

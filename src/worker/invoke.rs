@@ -8,17 +8,17 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ended::overtakes;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::connector::{DeadLetterReason, FAILURE_TYPENAME, REPLY_TYPE};
+use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use fogfun_core::function::{FunctionError, StatefulFunction, panicked, too_many_effects};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerCancellationTag};
-use fogfun_core::value::message::{EgressRecord, METHOD};
+use fogfun_core::value::message::EgressRecord;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::call_context::ApplyError;
-use super::channels::{join, split};
+use super::channels::split;
 use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::epochs::Urgency;
@@ -525,19 +525,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             );
         }
         self.instances.queue_next(at);
-    }
-
-    /// Sends a failure reply to the client that waits for a method call, if this dead letter is one. Clients
-    /// of other functions get no reply, because they rely on HTTP status 202.
-    fn reply_with_failure(&mut self, now: Instant, letter: &Envelope) {
-        if let (Some(client), Some(headers)) = (&letter.caller, &letter.headers)
-            && *client.function_type() == REPLY_TYPE
-            && headers.bytes(METHOD).is_some()
-        {
-            let value = TypedValue::new(FAILURE_TYPENAME, Vec::<u8>::new());
-            let reply = join(client.clone(), Envelope { caller: None, value, headers: None });
-            self.deliver(now, client.key_group(), reply);
-        }
     }
 
     /// Suspends an address until storage is repaired if its key group is damaged, and returns whether it did.

@@ -127,7 +127,7 @@ use fogfun_core::wiring::Wiring;
 use foldhash::fast::FixedState;
 use functions::FunctionTable;
 use instances::{Instance, InstanceIndex, Instances};
-use io::{Broadcast, ShellRequest, WorkerActivity, WorkerInput, WorkerOutput};
+use io::{Broadcast, WorkerActivity, WorkerInput, WorkerOutput};
 use journal_buffer::JournalBuffer;
 use large_states::LargeStates;
 use late_answers::LateAnswerWatch;
@@ -319,6 +319,8 @@ pub struct Worker<B, N> {
     journal: JournalBuffer,
     /// The sweep that deletes expired entries from the base.
     expiry: ExpirySweeper,
+    /// How much the stored replies take. It is read at the first request with an idempotency key.
+    replies: Option<deduplication::ReplyTallies>,
     /// `Some` only while the downtime before this start is awaited, or is being subtracted from the timers.
     downtime: Option<Box<DowntimeAdjustment>>,
     /// Recovery and migrations.
@@ -390,6 +392,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             offload: OffloadedCalls::default(),
             journal: JournalBuffer::new(config.placement.worker_count()),
             expiry: ExpirySweeper::default(),
+            replies: None,
             downtime: None,
             passes: StoragePasses::default(),
             config,
@@ -661,10 +664,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if envelope.value.typename == OBJECT_ANSWER_TYPENAME {
                 return self.take_object_answer(now, target.id(), envelope.value.bytes());
             }
-            self.epochs.mark_result(now);
-            self.outputs.count(Counter::RepliesOverHttp);
-            let reply = ShellRequest::Replied { waiter: target.id().into(), value: envelope.value };
-            self.outputs.promise(self.epochs.uncommitted(), reply);
+            self.reply(now, target.id(), envelope.value, false);
         } else if *target.function_type() == CONNECTOR_TYPE {
             self.deliver_to_connector(now, &target, envelope, None, Urgency::Prompt);
         } else {

@@ -40,6 +40,7 @@ mod records_in;
 mod refresh;
 mod refused;
 mod remote;
+mod replies;
 mod shared;
 mod sizes;
 mod slow_peers;

@@ -8,6 +8,7 @@ mod edits;
 mod inputs;
 mod nodes;
 mod questions;
+mod refusals;
 mod repeats;
 mod storage;
 mod suspected_renames;

@@ -107,6 +107,10 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
             "Check why the client is absent or slow. For a persistent session, `queueBytesMax` can be raised. \
              If the client speaks MQTT 3.1.1 and acknowledges in batches, raise `inFlightMax`."
         }
+        AlarmKind::ResultsExpired => {
+            "If the client must get such results, retain them, or raise `giveUpAfter` (`give_up_after` in \
+             Python and Rust)."
+        }
         AlarmKind::SiteRemoved => {
             "The records that were queued for the site are lost. If the site still exists, add its user with \
              `fogfun passwd`."

@@ -7,6 +7,7 @@ use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, GapEntry, IdCalls, questions, windows,
 };
+use fogfun_core::connector::replies::{REFUSED, read_refusal};
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::state::key::CONNECTOR_TYPE;
@@ -101,7 +102,7 @@ impl EntryFormatter {
                 if sent.to == address_of(call) { "itself" } else { sent.topic.as_ref().unwrap_or(&sent.to) };
             let when = sent.delay_ms.map_or_else(String::new, |delay| format!(" in {}", duration(delay)));
             let text = match sent.value.typename.as_str() {
-                REFUSAL_TYPENAME => format!("refuses the request: {}", self.shown(&sent.value)),
+                REFUSAL_TYPENAME => refusal_text(&sent.value),
                 FAILURE_TYPENAME => "the request failed".to_owned(),
                 _ => self.shown(sent.payload.as_ref().unwrap_or(&sent.value)),
             };
@@ -274,6 +275,13 @@ fn tick(value: &AdminValue) -> Option<String> {
 const INDENT: &str = "          ";
 const WAITING_SHOWN_MAX: usize = 3;
 const FIELDS_SHOWN_MAX: usize = 12;
+
+fn refusal_text(refusal: &AdminValue) -> String {
+    let bytes = BASE64_STANDARD.decode(&refusal.bytes).unwrap_or_default();
+    let (status, reason) = read_refusal(&bytes);
+    let with = if status == REFUSED { String::new() } else { format!(" with {status}") };
+    format!("refuses the request{with}: {}", reason.replace(char::is_control, " "))
+}
 
 #[cfg(test)]
 mod tests {

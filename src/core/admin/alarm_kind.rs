@@ -61,6 +61,7 @@ catalogue! {
         SiteRunsTwice = "site-runs-twice",
         RecordUnrouted = "record-unrouted",
         ClientQueueFull = "client-queue-full",
+        ResultsExpired = "results-expired",
         PacketTooLarge = "packet-too-large",
         CatchUpIncomplete = "catch-up-incomplete",
         KafkaBatch = "kafka-batch",

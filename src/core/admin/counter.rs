@@ -14,6 +14,7 @@ catalogue! {
         RecordsSkipped = "records-skipped",
         RecordsRefused = "records-refused",
         RepliesOverHttp = "replies-over-http",
+        RepliesNotKept = "replies-not-kept",
         FieldsLeftOut = "fields-left-out",
         OperationsEnded = "operations-ended",
         QuestionsFailed = "questions-failed",

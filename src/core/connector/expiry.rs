@@ -185,4 +185,4 @@ pub const AGE_MIN: std::time::Duration = std::time::Duration::from_secs(1);
 pub const AGE_MAX: std::time::Duration = std::time::Duration::from_secs(365 * 86_400);
 /// How long a node waits for a trusted clock after its start. Chosen: time for a board to reach a time
 /// server.
-const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+pub const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);

@@ -32,6 +32,7 @@ mod message_id;
 mod outbox_policy;
 pub mod probe;
 pub mod queue;
+pub mod replies;
 pub mod shared_session;
 mod worker_api;
 
@@ -48,6 +49,7 @@ pub use leftover::{KeptKeys, LeftoverKeys, SessionCleanupPlan};
 pub use message_id::MessageId;
 pub use outbox_policy::{OutboxPolicy, outlasts_late_commit};
 use probe::{PeerProbe, ProbePurpose};
+pub use replies::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
 use shared_session::{OutboxLoad, SessionUpdate};
 use smol_str::SmolStr;
 pub use worker_api::*;

@@ -230,7 +230,7 @@ pub struct DecodedRecord<'a> {
     pub headers: Option<Arc<Headers>>,
     /// If set, a record whose key was seen before is counted as a repeat and not routed.
     pub repeat_key: Option<DeduplicationKey>,
-    /// The address to which targets reply, of type [`REPLY_TYPE`].
+    /// The address to which targets reply, of type [`REPLY_TYPE`](super::REPLY_TYPE).
     pub reply_to: Option<Address>,
 }
 
@@ -255,6 +255,8 @@ pub enum OfferOutcome {
     Accepted,
     /// The record is a duplicate: its message id (`DeduplicationKey`) was seen before.
     Repeated,
+    /// The record is a duplicate of a request whose reply is stored or will come. Its client gets that reply.
+    Joined,
     /// The record was refused, because its message id was seen before with another payload.
     Reused,
     /// The record was refused for this reason. A retry may succeed.
@@ -281,14 +283,6 @@ pub struct RefusedTopic<'a> {
     pub message_id: MessageId,
 }
 
-/// The function type to which functions send replies for waiting HTTP clients. The id identifies the client;
-/// only the I/O shell knows whether it still waits.
-pub const REPLY_TYPE: TypeName = TypeName::from_static("fogfun/http");
-
-/// The type name of the reply that tells a waiting client that its request has become a dead letter.
-pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
-/// The type name of the reply that tells a waiting client why its request was refused. The value is text.
-pub const REFUSAL_TYPENAME: &str = "fogfun.types/request-refused";
 /// The type name of an undecoded payload.
 pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
 /// An expiring entry of a connector, such as its recent message ids, is rewritten once in this period if it

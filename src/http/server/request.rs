@@ -333,7 +333,10 @@ fn passed_on(
         passed.push(METHOD, method.as_bytes());
     }
     for (name, value) in form::decoded_fields(&[query], QUERY_PROPERTIES_MAX)? {
-        passed.push(&format!("property.{name}"), value.as_bytes());
+        // A proxy sets such a header, and its client chooses the query.
+        if !headers.contains_key(format!("{PROPERTY_PREFIX}{name}")) {
+            passed.push(&format!("property.{name}"), value.as_bytes());
+        }
     }
     for (name, value) in headers {
         let name = name.as_str();

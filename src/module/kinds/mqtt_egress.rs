@@ -81,11 +81,15 @@ impl Specification {
     }
 
     pub(crate) fn warn_of_unused_expiry(&self, errors: &mut ErrorCollector) {
-        for node in self.at_listener.iter().filter_map(|egress| egress.explicit("giveUpAfter")) {
+        let retains = |role: &Role| matches!(role, Role::Egress(egress) if egress.retain);
+        for node in
+            self.at_listener.iter().filter(|it| retains(&it.role)).filter_map(|it| it.explicit("giveUpAfter"))
+        {
             let key = if errors.is_wiring(node.place) { "give_up_after" } else { "giveUpAfter" };
-            let message = format!("`{key}` has no effect at the listener, which accepts each result at once");
-            let help = "a device with a persistent session still gets an old result when it returns; to prevent \
-                that, let it connect with a clean session, and do not retain the result";
+            let message =
+                format!("`{key}` has no effect at the listener, because these results are retained");
+            let help =
+                "a device still gets the last result when it returns; to prevent that, do not retain it";
             errors.warn(node.place, message, help.to_owned());
         }
     }

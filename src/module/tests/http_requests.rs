@@ -180,6 +180,10 @@ fn a_query_string_is_the_value_alone_or_with_a_form() {
 #[test]
 fn a_query_string_beside_another_body_becomes_properties() {
     let json = [("content-type", JSON)];
+    let by_proxy = [json[0], ("fogfun-property-user", "ada")];
+    let headers = post("/in/test/fridge/lora?user=bob&User=eve", &by_proxy).unwrap().headers.unwrap();
+    assert_eq!(headers.iter().collect::<Vec<_>>(), [("property.user", &b"ada"[..])]);
+
     let asked = post("/in/test/fridge/lora?event=up&note=a+b", &json).unwrap();
     assert_eq!((asked.target.id(), asked.body), ("lora", BodyType::Json(JSON.into())));
     let expected: [(&str, &[u8]); 2] = [("property.event", b"up"), ("property.note", b"a b")];

@@ -92,10 +92,12 @@ fn results_with_qos_2_over_mqtt_311_cause_one_warning_about_the_brokers_window()
 }
 
 #[test]
-fn give_up_after_causes_a_warning_only_at_the_listener() {
+fn give_up_after_causes_a_warning_only_for_retained_results_at_the_listener() {
     let at_broker = MODULE.replace("source: output", "source: output, giveUpAfter: 5 s");
     let at_listener = at_broker.replace("'mqtt://attic', user: home", "listener");
 
-    assert!(warnings(&at_listener).contains("`giveUpAfter` has no effect at the listener"));
+    let retained = at_listener.replace("giveUpAfter", "retain: true, giveUpAfter");
+    assert!(warnings(&retained).contains("`giveUpAfter` has no effect at the listener"));
+    assert!(!warnings(&at_listener).contains("giveUpAfter"));
     assert!(!warnings(&at_broker).contains("giveUpAfter"));
 }

@@ -300,7 +300,7 @@ impl Outbound {
             && let Some(record) = self.instant.pop_front()
         {
             self.bytes -= record_bytes(&record);
-            let packet = packet_of(&record, Qos::AtMostOnce, 0, peer);
+            let packet = packet_of(now, &record, Qos::AtMostOnce, 0, peer);
             if let Some(reason) = unfit(&record, &packet, peer, wire.protocol) {
                 report_refused(record, reason, RefusalScope::Record, wire);
                 continue;
@@ -334,7 +334,7 @@ impl Outbound {
             HandshakeState::Open => {
                 let Some(record) = &entry.of.record else { return };
                 let qos = record.qos.min(peer.qos_max);
-                let packet = packet_of(record, qos, packet_id(number), peer);
+                let packet = packet_of(now, record, qos, packet_id(number), peer);
                 if let Some(reason) = unfit(record, &packet, peer, wire.protocol) {
                     self.refuse(number, reason, RefusalScope::Record, wire);
                     return;

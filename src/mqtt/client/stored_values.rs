@@ -160,6 +160,8 @@ struct OutboxValue<'a> {
     message_id: &'a str,
     #[b(5)]
     properties: Vec<(&'a str, &'a str)>,
+    #[n(6)]
+    expires_at_ms: Option<std::num::NonZeroU64>,
 }
 
 pub(crate) fn encode_outbox(record: &OutboxRecord, out: &mut Vec<u8>) {
@@ -170,6 +172,7 @@ pub(crate) fn encode_outbox(record: &OutboxRecord, out: &mut Vec<u8>) {
         retain: record.retain,
         message_id: record.message_id.as_str(),
         properties: record.properties.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect(),
+        expires_at_ms: record.expires_at_ms,
     };
     encode(&value, out);
 }
@@ -181,6 +184,7 @@ pub(crate) fn decode_outbox(bytes: &[u8]) -> Option<OutboxRecord> {
         payload: value.payload.into(),
         qos: Qos::from_number(value.qos)?,
         retain: value.retain,
+        expires_at_ms: value.expires_at_ms,
         message_id: MessageId::from_text(value.message_id)?,
         properties: value
             .properties
@@ -367,6 +371,7 @@ mod tests {
             retain: true,
             message_id: MessageId::from_text("m").unwrap(),
             properties: vec![("a".into(), "b".into())],
+            expires_at_ms: None,
         };
         encode_outbox(&record, &mut out);
         assert_eq!(out, b"\xA6\x00\x61t\x01\x42xy\x02\x02\x03\xF5\x04\x61m\x05\x81\x82\x61a\x61b");

@@ -40,6 +40,8 @@ pub struct PublishRef<'a> {
     pub user_properties: &'a [(String, String)],
     /// Written as the first user property.
     pub message_id: Option<&'a [u8]>,
+    /// The Message Expiry Interval.
+    pub expiry_s: Option<u32>,
 }
 
 impl Publish {
@@ -72,6 +74,7 @@ impl Publish {
             correlation_data: self.correlation_data.as_deref(),
             user_properties: &self.user_properties,
             message_id: None,
+            expiry_s: None,
         }
     }
 }
@@ -194,6 +197,7 @@ fn layout_of<'a>(publish: &PublishRef<'a>, protocol: Protocol) -> PublishLayout<
 fn properties_length(publish: &PublishRef<'_>) -> usize {
     let pair = |name: &str, value: &[u8]| 5 + name.len() + value.len();
     publish.response_topic.map_or(0, |topic| 3 + topic.len())
+        + publish.expiry_s.map_or(0, |_| 5)
         + publish.correlation_data.map_or(0, |data| 3 + data.len())
         + publish.message_id.map_or(0, |id| pair(MESSAGE_ID_PROPERTY, id))
         + publish.user_properties.iter().map(|(name, value)| pair(name, value.as_bytes())).sum::<usize>()
@@ -204,6 +208,10 @@ pub fn write_publish(publish: &PublishRef<'_>, protocol: Protocol, out: &mut Byt
     out.reserve(layout.packet_bytes());
     layout.put_start(out);
     if protocol == Protocol::V5 {
+        if let Some(seconds) = publish.expiry_s {
+            out.put_u8(property::MESSAGE_EXPIRY);
+            out.put_u32(seconds);
+        }
         if let Some(topic) = publish.response_topic {
             out.put_u8(property::RESPONSE_TOPIC);
             put_binary(out, topic.as_bytes());

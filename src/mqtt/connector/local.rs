@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus};
-use fogfun_core::connector::expiry::SentAt;
+use fogfun_core::backoff::ticks;
+use fogfun_core::connector::expiry::{OutboxExpiry, SentAt};
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, ConnectorNotice, IntakeState};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorStart, MemoryUse, MessageId, NOT_AN_EGRESS, OutgoingValue,
@@ -28,6 +29,7 @@ use super::announcer::{DiscoveryAnnouncer, is_published, record_of};
 use super::former_sessions::CurrentSessions;
 use super::post::SessionMessage;
 use super::records::{accept_again, accept_posted, take_posted};
+use super::results::set_expiry;
 use crate::client::session::RecoveredSession;
 use crate::config::{Role, SessionConfig};
 use crate::format::outbox_of;
@@ -53,6 +55,7 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
         awaits_listener = retired.marked.is_some() || retired.to_delete.is_some() || first_held.is_some();
     }
 
+    let age_max = if let Role::Egress(egress) = &config.role { egress.give_up_after } else { None };
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
@@ -61,6 +64,7 @@ pub(super) fn open(config: Arc<SessionConfig>, connector_start: ConnectorStart<'
         start: Some(Box::new((retired, outbox))),
         first_held: first_held.map(Box::new),
         awaits_listener,
+        expiry: age_max.map(|age| OutboxExpiry::new(Instant::MIN, Some(ticks(age)))),
         held_until: None,
         moved_until: Instant::MIN,
         uncommitted: Vec::new(),
@@ -98,6 +102,8 @@ struct ConnectorAtListener {
     /// running.
     awaits_listener: bool,
     held_bytes: usize,
+    /// Gives each result its expiry. It is `None` without `giveUpAfter`.
+    expiry: Option<OutboxExpiry>,
     /// When the unsent records of the former broker session are published, even if they still have no
     /// subscriber.
     held_until: Option<Instant>,
@@ -134,6 +140,9 @@ impl Connector for ConnectorAtListener {
                 self.held_until = self.held_until.and(Some(Instant::MIN));
             }
             ConnectorInput::Notice(ConnectorNotice::ExchangeServes) => self.awaits_listener = false,
+            ConnectorInput::Notice(ConnectorNotice::Clock(clock)) if let Some(expiry) = &mut self.expiry => {
+                expiry.handle_clock(clock);
+            }
             ConnectorInput::Committed { epoch } => self.uncommitted.retain(|(later, _)| *later > epoch),
             ConnectorInput::Left => self.has_left = true,
             _ => {}
@@ -203,7 +212,8 @@ impl Connector for ConnectorAtListener {
         if !value.has_room {
             return Err(SendError::NoRoom { time_ms: None });
         }
-        let record = record_of(egress, &value)?;
+        let mut record = record_of(egress, &value)?;
+        set_expiry(&mut record, now, self.expiry.as_ref(), value.envelope);
         if record.topic.starts_with('$') {
             return Err(SendError::Unfit(
                 "the listener does not accept topics that begin with `$`".to_owned(),
@@ -333,7 +343,11 @@ impl ConnectorAtListener {
 
     fn post(&self, record: &OutboxRecord, now: Instant, worker: &mut dyn WorkerApi) {
         let purpose = if now < self.moved_until { ForwardReason::Moved } else { ForwardReason::Published };
-        worker.posts().post(self.listener, Record::from_egress(record).into_message(purpose));
+        let unix_ms = self.expiry.as_ref().and_then(|expiry| expiry.sent_at(now).unix_ms);
+        let left_ms = record.expires_at_ms.map(|at_ms| at_ms.get().saturating_sub(now.as_millis()));
+        let expires_at_unix_ms = unix_ms.zip(left_ms).map(|(unix_ms, left_ms)| unix_ms + left_ms);
+        let record = Record::from_egress(record, self.config.name.as_str(), expires_at_unix_ms);
+        worker.posts().post(self.listener, record.into_message(purpose));
     }
 
     fn session_key(&self) -> Vec<u8> {

@@ -1,8 +1,10 @@
 //! Prepares an egress's result for a broker: formats it, announces its topic, and checks its age.
 //!
 //! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire only
-//! there. A result in the outbox may have reached the broker, so it must not also become a dead letter.
+//! there. A result in the outbox may have reached the broker, so it must not also become a dead letter. It
+//! carries its expiry to the broker instead.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +59,8 @@ impl ResultPreparer {
         if Record::from_message(value.envelope).is_some() {
             return Ok(Vec::new().into_iter().chain(None));
         }
-        let record = record_of(egress, value)?;
+        let mut record = record_of(egress, value)?;
+        set_expiry(&mut record, now, self.expiry.as_ref(), value.envelope);
         let may_wait = record.qos != Qos::AtMostOnce || config.is_paced();
         if !value.has_room && may_wait {
             return Err(SendError::NoRoom { time_ms: None });
@@ -137,6 +140,20 @@ impl ResultPreparer {
 
     pub(super) fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
         self.expiry.as_ref()?.deadline(age_of(waiting))
+    }
+}
+
+/// Lets the peer drop a result when its `giveUpAfter` ends.
+pub(super) fn set_expiry(
+    record: &mut OutboxRecord,
+    now: Instant,
+    expiry: Option<&OutboxExpiry>,
+    result: &Envelope,
+) {
+    if let Some(expiry) = expiry.filter(|_| !record.retain) {
+        let sent = SentAt::read(result).unwrap_or_else(|| expiry.sent_at(now));
+        let deadline = expiry.deadline(RecordLifetime { sent: Some(sent), timeout_ms: None });
+        record.expires_at_ms = deadline.and_then(|deadline| NonZeroU64::new(deadline.as_millis().max(1)));
     }
 }
 

@@ -153,6 +153,7 @@ pub(crate) fn outbox(config: &EgressConfig, topic: SmolStr, payload: Payload) ->
         retain: config.retain,
         message_id: MessageId::NONE,
         properties: Vec::new(),
+        expires_at_ms: None,
     }
 }
 

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ListenerStatus, ListenerTrouble, LostResult};
 use fogfun_core::connector::RecordExchangeApi;
+use fogfun_core::connector::expiry::CLOCK_WAIT_MAX;
+use fogfun_core::connector::io::WallClock;
 use fogfun_core::connector::io::{ConnectionNumber, DriverMessage};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::watch::RecentOutcomes;
@@ -16,6 +18,7 @@ use super::access::{AccessList, ClientIdentity, TopicAction};
 use super::client_faults::ClientFaults;
 use super::config::ListenerConfig;
 use super::io::SocketCommand;
+use super::record::RecordFields;
 use super::records::pool::RecordPool;
 use super::records::publish_order::PublishArrivalOrder;
 use super::records::retained_in_memory::RetainedInMemory;
@@ -40,6 +43,10 @@ pub(super) struct ListenerState {
     pub(super) lazy_due: Option<Instant>,
     /// When to retry work that found no room in memory or storage, or whose read failed.
     pub(super) retry_at: Option<Instant>,
+    /// The last trusted reading of the wall clock.
+    pub(super) clock: Option<WallClock>,
+    /// Until when stored results that expire wait for such a reading.
+    clock_awaited_until: Option<Instant>,
     /// The counters and recent problems for `status`. Its other fields are filled in only when `status` is
     /// requested.
     pub(super) status: ListenerStatus,
@@ -171,6 +178,26 @@ impl ListenerContext<'_> {
             self.retry_in(ROOM_RETRY);
         }
         may_read
+    }
+
+    /// Whether a record is too old by runtime time, or by the wall clock.
+    pub(super) fn is_expired(&self, record: &RecordFields<'_>) -> bool {
+        let unix_ms =
+            self.state.clock.map(|it| it.unix_ms + self.now.saturating_duration_since(it.at).as_millis());
+        record.is_expired(self.now)
+            || unix_ms.zip(record.expires_at_unix_ms).is_some_and(|(now, end)| end <= now)
+    }
+
+    /// Whether a result waits for a trusted wall clock, which may show that it has expired without power.
+    pub(super) fn awaits_clock(&mut self, record: &RecordFields<'_>) -> bool {
+        if self.state.clock.is_some() || record.expires_at_unix_ms.is_none() || record.is_expired(self.now) {
+            return false;
+        }
+        let until = *self.state.clock_awaited_until.get_or_insert(self.now + CLOCK_WAIT_MAX);
+        if self.now < until {
+            self.retry_at(until);
+        }
+        self.now < until
     }
 
     pub(super) fn retry_at(&mut self, at: Instant) {

@@ -61,6 +61,7 @@ pub use filter_tree::is_filter;
 use fogfun_core::admin::{
     ClientEntry, ClientQuery, ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus,
 };
+use fogfun_core::connector::io::ClockSyncStatus;
 use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, DriverMessage, SessionStart};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorRole, ConnectorStart, MemoryUse, OutboxPolicy,
@@ -172,6 +173,12 @@ impl Connector for ListenerConnector {
             }
             ConnectorInput::Notice(ConnectorNotice::Intake { of, is_closed }) => {
                 self.server.dispatcher.connectors.on_intake(of, is_closed)
+            }
+            ConnectorInput::Notice(ConnectorNotice::Clock(clock))
+                if clock.source != ClockSyncStatus::Guess =>
+            {
+                self.state.clock = Some(clock);
+                self.server.sessions.touch_blocked();
             }
             ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => self.server.catch_up.on_hold(hold),
             ConnectorInput::Notice(ConnectorNotice::LossAccepted) => {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
-use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
+use fogfun_core::connector::replies::{FAILURE_TYPENAME, REPLY_TYPE, refusal};
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
@@ -148,9 +148,13 @@ impl ReplyTo {
         self.send(context, value)
     }
 
-    /// Tells a waiting HTTP client that the method rejected its request: the status 422 with the reason.
-    pub(crate) fn send_refusal(self, context: &mut Context<'_>, reason: &str) -> Result {
-        self.send(context, json_value(REFUSAL_TYPENAME, reason.as_bytes()))
+    /// Tells a waiting HTTP client the status and the reason. Any other caller gets the reason as a failure.
+    pub(crate) fn send_refusal(self, context: &mut Context<'_>, status: u16, reason: &str) -> Result {
+        if self.is_client() {
+            self.send(context, refusal(status, reason))
+        } else {
+            self.send_failure(context, reason, false)
+        }
     }
 
     /// Tells the caller that the method failed. An object or an operator gets the reason. An HTTP client

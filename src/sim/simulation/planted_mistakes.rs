@@ -113,6 +113,8 @@ pub enum PlantedMistake {
     ForgetsCancellation,
     /// Frames omit that a closed window has overtaken other messages, and is handled.
     ForgetsTombstone,
+    /// Frames omit the replies to requests with an idempotency key.
+    ForgetsReplies,
     /// A schedule's progress moves to the frame after that of its tick.
     NotesTickLate,
     /// Frames omit the progress of schedules.
@@ -206,7 +208,7 @@ pub enum ListenerMistake {
 
 impl PlantedMistake {
     /// The mistakes that `fogfun sim --plant` accepts, by name.
-    pub const NAMED: [(&'static str, Self); 119] = [
+    pub const NAMED: [(&'static str, Self); 120] = [
         ("acknowledges-before-sync", Self::AnswersBeforeSync),
         ("believes-record-before-sync", Self::TellsRecordsBeforeSync),
         ("forgets-late-messages", Self::ForgetsLate),
@@ -245,6 +247,7 @@ impl PlantedMistake {
         ("ages-fresh-data", Self::AgesFreshData),
         ("forgets-cancellation", Self::ForgetsCancellation),
         ("forgets-tombstone", Self::ForgetsTombstone),
+        ("forgets-replies", Self::ForgetsReplies),
         ("notes-tick-late", Self::NotesTickLate),
         ("forgets-ticks", Self::ForgetsTicks),
         ("trusts-guess", Self::TrustsGuess),
@@ -392,6 +395,7 @@ impl PlantedMistake {
                 | Self::ForgetsLate
                 | Self::ForgetsCancellation
                 | Self::ForgetsTombstone
+                | Self::ForgetsReplies
                 | Self::DeletesQuestionLate
                 | Self::Kafka(KafkaMistake::ForgetsBatch | KafkaMistake::DefersOffsets)
         )
@@ -490,6 +494,9 @@ impl MistakeState {
         if mistake == PlantedMistake::ForgetsTombstone {
             changes
                 .retain(|key, value| !is_cancellation(key, value.as_deref()) || !is_window(value.as_deref()));
+        }
+        if mistake == PlantedMistake::ForgetsReplies {
+            changes.retain(|key, _| !matches!(Key::decode(key), Some(Key::Seen { scope: b"reply", .. })));
         }
         self.deferred.insert(worker, deferred);
         let mut frame = FrameBuilder::default();

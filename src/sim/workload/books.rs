@@ -228,7 +228,7 @@ impl Scenario {
         self.oversizes = false;
         self.forgets = mistake == PlantedMistake::TrustsSession;
         self.renames = mistake == PlantedMistake::TrustsFormer;
-        self.posts = mistake == PlantedMistake::AnswersPostsEarly;
+        self.posts = matches!(mistake, PlantedMistake::AnswersPostsEarly | PlantedMistake::ForgetsReplies);
         self.loses_log_end = mistake == PlantedMistake::ForgetsLogEnd;
         self.begins_anew = matches!(mistake, PlantedMistake::RecoveredAndBack | PlantedMistake::IdsAgain);
         self.errs = mistake == PlantedMistake::MistakeWins;

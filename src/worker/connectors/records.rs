@@ -18,6 +18,7 @@ use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::connector::flink_move::MoveQuery;
 use fogfun_core::connector::id::IdMatch;
 use fogfun_core::connector::io::{ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
+use fogfun_core::connector::replies::is_keyed_client;
 use fogfun_core::connector::shared_session::SessionUpdate;
 use fogfun_core::connector::{
     DeadLetterReason, DecodedRecord, FunctionApi, GatewayApi, OfferOutcome, OutrunEgress, PeerApi,
@@ -34,6 +35,7 @@ use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
 use fogfun_core::support::{DataFeature, DataFeatures};
 use fogfun_core::value::key_group::KeyGroup;
+use fogfun_core::value::message::METHOD;
 use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::value::{Address, TypedValue};
@@ -41,6 +43,7 @@ use fogfun_core::value::{Address, TypedValue};
 use super::flink_move::relayed;
 use super::{ConnectorSlot, Connectors};
 use crate::channels::credit_of;
+use crate::deduplication::EarlierRequest;
 use crate::deduplication::{DeduplicationEntry, MessageIdCheck};
 use crate::epochs::Urgency;
 use crate::io::{
@@ -84,6 +87,8 @@ pub(super) enum RecordOrigin {
 enum RouteOutcome {
     Sent,
     Repeated,
+    /// The record repeats a request, whose reply its client gets.
+    Joined,
     /// The record was not sent, because its message id is known with another payload.
     Reused {
         check: Box<MessageIdCheck>,
@@ -183,7 +188,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
         if !has_key || !is_behind_others && worker.storage.check_sound(group) {
             match worker.route(now, index, via, record) {
                 Ok(RouteOutcome::Sent) => return worker.epochs.add_dirty(ACCEPTED_BYTES),
-                Ok(RouteOutcome::Repeated) => return,
+                Ok(RouteOutcome::Repeated | RouteOutcome::Joined) => return,
                 Ok(RouteOutcome::Reused { check, reason }) => {
                     return worker.refuse_reused(now, index, stamped(&worker.monitor), reason, *check);
                 }
@@ -215,6 +220,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
             match worker.route(self.now, self.index, self.via, record) {
                 Ok(RouteOutcome::Sent) => OfferOutcome::Accepted,
                 Ok(RouteOutcome::Repeated) => OfferOutcome::Repeated,
+                Ok(RouteOutcome::Joined) => OfferOutcome::Joined,
                 // The payload is not remembered, so that the sender's next attempt is refused too.
                 Ok(RouteOutcome::Reused { .. }) => OfferOutcome::Reused,
                 Err(reason) => OfferOutcome::Refused(reason.text),
@@ -228,7 +234,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 worker.connectors.slots[self.index].count_record(self.now, &mut worker.outputs);
             }
             OfferOutcome::Refused(_) | OfferOutcome::Reused => worker.outputs.count(Counter::RecordsRefused),
-            OfferOutcome::Repeated => {}
+            OfferOutcome::Repeated | OfferOutcome::Joined => {}
         }
         taken
     }
@@ -466,6 +472,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return Err(DeadLetterReason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
         }
 
+        let client = record.reply_to.clone().filter(|client| is_keyed_client(client.id()));
+        // The reply comes first, because the list of ids may have forgotten its key.
+        if let Some(client) = &client
+            && let Some(outcome) = self.join_earlier(now, client, &record)?
+        {
+            self.outputs.count(Counter::RecordsRepeated);
+            self.journal.note_repeat(now, record, &self.monitor);
+            return Ok(outcome);
+        }
+
         // An ingress that runs on every worker has no key group (`home`), so its deduplication entries are
         // stored under the record's id.
         let slot = &self.connectors.slots[index];
@@ -499,6 +515,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(check) = new_id {
             self.remember_message_id(now, check);
         }
+        if let Some(client) = client {
+            self.await_reply(now, client.id());
+        }
 
         for mut message in messages.drain(..) {
             if self.config.application.is_in_program(message.target.function_type())
@@ -526,6 +545,27 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         messages.shrink_to(ROUTED_KEPT);
         self.connectors.routed = messages;
         Ok(RouteOutcome::Sent)
+    }
+
+    /// Gives a repeated request the stored reply, or lets it wait for the method that still runs.
+    fn join_earlier(
+        &mut self,
+        now: Instant,
+        client: &Address,
+        record: &DecodedRecord<'_>,
+    ) -> Result<Option<RouteOutcome>, DeadLetterReason> {
+        let earlier = self.earlier_request(now, client.id());
+        let earlier = earlier.map_err(|error| DeadLetterReason::new(DeadLetterKind::Storage, error))?;
+        // A function without a class need not reply.
+        let will_reply = record.headers.as_ref().is_some_and(|headers| headers.bytes(METHOD).is_some());
+        Ok(earlier.map(|earlier| match earlier {
+            EarlierRequest::Running if !will_reply => RouteOutcome::Repeated,
+            EarlierRequest::Running => RouteOutcome::Joined,
+            EarlierRequest::Replied(reply) => {
+                self.pass_reply(client.id(), reply);
+                RouteOutcome::Joined
+            }
+        }))
     }
 
     /// Makes a dead letter of a record whose message id is known with another payload.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
+use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
@@ -161,4 +162,25 @@ fn a_retried_dead_letter_has_its_full_time_again() {
     bench.live();
     wait(&mut bench, 59 * MINUTE);
     assert_eq!(books(&mut bench), (1, 0, 0));
+}
+
+#[test]
+fn a_result_carries_its_time_left_to_the_broker_unless_it_is_retained() {
+    for (retain, has_expiry) in [(false, true), (true, false)] {
+        let mut bench = site_of(&MODULE.replace("topic: t,", &format!("topic: t, retain: {retain},")));
+        publish(&mut bench, 1);
+        wait(&mut bench, 10 * MINUTE);
+        bench.sockets.clear();
+        connect(&mut bench);
+        bench.live();
+
+        let written = |(_, request): &(_, SocketRequest)| match request {
+            SocketRequest::Transmit { bytes, .. } => bytes.to_vec(),
+            _ => Vec::new(),
+        };
+        let bytes: Vec<u8> = bench.sockets.iter().flat_map(written).collect();
+        let fifty_minutes = [&[2][..], &3_000_u32.to_be_bytes()].concat();
+        assert!(bytes.ends_with(b"xxxx"));
+        assert_eq!(bytes.windows(5).any(|it| it == fifty_minutes), has_expiry);
+    }
 }

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::connector::io::DriverMessage;
+use fogfun_core::connector::replies::read_refusal;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::percent::percent_decoded;
-use fogfun_core::value::{TypedValue, suggest};
+use fogfun_core::value::{Address, TypedValue, suggest};
 use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
 use fogfun_http::connector::{AcceptRequest, PostedRecord};
@@ -35,6 +36,8 @@ pub(super) enum Answer {
 pub(super) struct RequestInFlight {
     /// Closed once the client has its response or has disconnected.
     answers: Sender<Answer>,
+    /// The address for the reply, if the client waits. The repeats of a request share it.
+    client: Option<Address>,
     is_taken: bool,
     is_replied: bool,
     /// Keeps the body's bytes counted against the server's memory limit until the worker has taken the
@@ -75,12 +78,16 @@ pub(super) fn taken(shared: &ServerState, request: u64, taken: OfferOutcome) {
     }
 }
 
-/// Passes a function's reply to the client. Returns whether the client was still waiting.
-pub(super) fn replied(shared: &ServerState, request: u64, value: TypedValue) -> bool {
-    let mut under_way = shared.under_way.borrow_mut();
-    let Some(entry) = under_way.get_mut(&request).filter(|entry| !entry.is_replied) else { return false };
-    entry.is_replied = entry.answers.try_send(Answer::Replied(value)).is_ok();
-    entry.is_replied
+/// Passes a function's reply to the clients with this id. Returns whether one was still waiting.
+pub(super) fn replied(shared: &ServerState, client: &str, value: &TypedValue) -> bool {
+    let mut is_heard = false;
+    for entry in shared.under_way.borrow_mut().values_mut() {
+        if !entry.is_replied && entry.client.as_ref().is_some_and(|it| it.id() == client) {
+            entry.is_replied = entry.answers.try_send(Answer::Replied(value.clone())).is_ok();
+            is_heard |= entry.is_replied;
+        }
+    }
+    is_heard
 }
 
 /// Responds with the next record in a queue of the playground's egress.
@@ -146,7 +153,7 @@ async fn take(
 
     let mut counters = shared.counters.borrow_mut();
     match outcome {
-        Answer::Taken(OfferOutcome::Accepted) => {
+        Answer::Taken(OfferOutcome::Accepted | OfferOutcome::Joined) => {
             counters.accepted += 1;
             Ok(answer::accepted(ingress.dialect, wait))
         }
@@ -172,7 +179,11 @@ async fn take(
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
             counters.replied += 1;
-            Ok(answer::text(StatusCode::UNPROCESSABLE_ENTITY, &String::from_utf8_lossy(value.bytes())))
+            let (status, reason) = read_refusal(value.bytes());
+            Ok(answer::text(
+                StatusCode::from_u16(status).unwrap_or(StatusCode::UNPROCESSABLE_ENTITY),
+                &reason,
+            ))
         }
         Answer::Replied(value) => {
             counters.replied += 1;
@@ -199,16 +210,20 @@ fn hand_over(
     }
     let request = shared.records.get();
     shared.records.set(request + 1);
-    let reply_to = wait.and_then(|_| shared.waiter_of(request));
+    let group = target.key_group();
+    let mut record =
+        PostedRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to: None };
+    record.reply_to = wait.and_then(|_| record.keyed_client().or_else(|| shared.waiter_of(request)));
+
+    let client = record.reply_to.clone();
     let (sender, answers) = smol::channel::bounded(2);
-    let entry = RequestInFlight { answers: sender, is_taken: false, is_replied: false, body: Some(body) };
+    let entry =
+        RequestInFlight { answers: sender, client, is_taken: false, is_replied: false, body: Some(body) };
     let earlier = shared.under_way.borrow_mut().insert(request, entry);
     assert!(earlier.is_none(), "a request's number is its own");
     let Some(&(connector, _)) = shared.ports.iter().find(|(_, other)| other.name == port.name) else {
         unreachable!("the server listens only at the module's ports")
     };
-    let group = target.key_group();
-    let record = PostedRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
     let message = DriverMessage::new(AcceptRequest { request, record });
     shared.inbox.push(ShellEvent::DriverMessage { connector, group, message });
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
@@ -237,7 +252,9 @@ async fn outcome(
         };
         let left = until.saturating_duration_since(Instant::now());
         match timeout(left, smol::future::or(came, stop)).await.flatten() {
-            Some(Answer::Taken(OfferOutcome::Accepted)) if wait.is_some() => is_accepted = true,
+            Some(Answer::Taken(OfferOutcome::Accepted | OfferOutcome::Joined)) if wait.is_some() => {
+                is_accepted = true
+            }
             Some(answer) => return answer,
             None if is_accepted => return Answer::Taken(OfferOutcome::Accepted),
             None => {

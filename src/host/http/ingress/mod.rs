@@ -166,8 +166,7 @@ impl ConnectorDriver for HttpPorts {
 
     /// Handles a function's reply to a client, which may have stopped waiting.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {
-        let request = self.shared.request_of(waiter);
-        if !request.is_some_and(|request| exchange::replied(&self.shared, request, value.clone())) {
+        if !exchange::replied(&self.shared, waiter, value) {
             self.shared.counters.borrow_mut().replies_unclaimed += 1;
         }
     }
@@ -214,12 +213,6 @@ impl ServerState {
     /// if the address's id is too long.
     fn waiter_of(&self, request: u64) -> Option<Address> {
         Address::new(REPLY_TYPE, &format!("{:016x}-{request}", self.boot)).ok()
-    }
-
-    /// Returns the request that a reply address stands for, unless it is from an earlier start.
-    fn request_of(&self, waiter: &str) -> Option<u64> {
-        let (boot, request) = waiter.split_once('-')?;
-        (boot == format!("{:016x}", self.boot)).then(|| request.parse().ok()).flatten()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Converts an outbox record into a PUBLISH, and checks that it fits into one.
 
+use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::MessageId;
 use fogfun_core::limits::TOPIC_BYTES_MAX;
@@ -14,6 +15,7 @@ use crate::topic::{TopicError, is_url};
 
 #[inline]
 pub(super) fn packet_of<'a>(
+    now: Instant,
     record: &'a OutboxRecord,
     qos: Qos,
     id: u16,
@@ -25,6 +27,7 @@ pub(super) fn packet_of<'a>(
     let (reserved, user_properties) = properties.split_at(properties.iter().take_while(is_reserved).count());
     let find =
         |wanted: &str| reserved.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+    let left_ms = record.expires_at_ms.map(|at_ms| at_ms.get().saturating_sub(now.as_millis()));
     PublishRef {
         dup: false,
         qos,
@@ -36,6 +39,7 @@ pub(super) fn packet_of<'a>(
         correlation_data: find(CORRELATION_DATA).map(str::as_bytes),
         user_properties,
         message_id: (record.message_id != MessageId::NONE).then(|| record.message_id.as_bytes()),
+        expiry_s: left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX).max(1)),
     }
 }
 

@@ -10,7 +10,6 @@ use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use embassy_time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::record::{Record, RecordFields, SHARED_BYTES_MIN};
@@ -116,8 +115,9 @@ impl SharedRecord {
         self.record.slice(part)
     }
 
-    pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        self.expires_at_ms.is_some_and(|at_ms| at_ms <= now.as_millis())
+    /// Returns the fields of a record that expires. Only such a record is decoded for each subscriber.
+    pub(in crate::listener) fn expiring(&self) -> Option<RecordFields<'_>> {
+        self.expires_at_ms.map(|_| self.record.fields())
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -56,6 +56,12 @@ pub(crate) struct RecordFields<'a> {
     /// [`ReceivedPublish::had_by`], as u64 BE each.
     #[cbor(b(11), with = "minicbor::bytes")]
     pub(in crate::listener) had_by: Option<&'a [u8]>,
+    /// For a result that expires, the name of its egress.
+    #[b(12)]
+    pub(in crate::listener) egress: Option<&'a str>,
+    /// When that result expires by a trusted wall clock, which also counts a time without power.
+    #[n(13)]
+    pub(in crate::listener) expires_at_unix_ms: Option<u64>,
 }
 
 /// Why a record is sent to another connector.
@@ -79,7 +85,7 @@ impl Record {
         Self(bytes.into())
     }
 
-    pub(crate) fn from_egress(record: &OutboxRecord) -> Self {
+    pub(crate) fn from_egress(record: &OutboxRecord, egress: &str, expires_at_unix_ms: Option<u64>) -> Self {
         let mut properties = Vec::new();
         let mut add = |id, texts: &[&[u8]]| {
             properties.reserve(64);
@@ -102,7 +108,10 @@ impl Record {
         let qos = *qos as u8;
         let retain = *retain;
         let properties = &properties[..];
-        Self::new(&RecordFields { topic, payload, qos, retain, properties, ..RecordFields::default() })
+        let expires_at_ms = record.expires_at_ms.map(Into::into);
+        let egress = expires_at_ms.map(|_| egress);
+        let fields = RecordFields { expires_at_ms, egress, expires_at_unix_ms, ..RecordFields::default() };
+        Self::new(&RecordFields { topic, payload, qos, retain, properties, ..fields })
     }
 
     /// Builds the request with which an egress asks to be told when this result's topic has a subscriber. A

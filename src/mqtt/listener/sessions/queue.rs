@@ -18,6 +18,7 @@
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
+use std::rc::Rc;
 
 use fogfun_core::limits::Limit;
 use fogfun_core::state::epoch::Epoch;
@@ -31,6 +32,7 @@ use crate::codec::fields::kind;
 use crate::config::Qos;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{LAZILY, ListenerContext, SOON};
+use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::topic_hash::WaitingTopics;
 use crate::listener::storage_format::{PAGE_BYTES, StoredDelivery, number_of, queued_key, session_prefix};
 use crate::listener::wire::writer::{PacketWriter, PendingAck};
@@ -40,6 +42,10 @@ pub(crate) struct DeliveryQueue {
     /// The session's number, if it is persistent.
     stored_as: Option<u64>,
     entries: VecDeque<QueueEntry>,
+    /// Whether the first entry waits for a trusted wall clock.
+    pub(super) awaits_clock: bool,
+    /// A result that has expired in this queue, until the session has reported it.
+    pub(super) expired: Option<Rc<SharedRecord>>,
     /// The memory of the entries, with their records.
     entry_bytes: usize,
     /// The topics of the numbered records that are not sent yet, including those that are only on storage.
@@ -157,14 +163,18 @@ impl DeliveryQueue {
             let precedes = self.unnumbered.first_precedes(context.state.committed);
             let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
 
+            let first = self.entries.front().and_then(|entry| entry.delivery.as_ref()?.record.expiring());
+            self.awaits_clock = first.is_some_and(|record| context.awaits_clock(&record));
+
             let is_sent = if !is_unnumbered_first
                 && is_ready
+                && !self.awaits_clock
                 && let Some(entry) = self.entries.pop_front()
             {
                 self.entry_bytes -= entry.memory_bytes();
                 self.send_entry(&entry, writer, context)
             } else if let Some(delivery) = self.unnumbered.pop(context.state.committed) {
-                !delivery.record.is_expired(context.now)
+                !self.drops(&delivery.record, false, context)
                     && delivery.send(None, SendAttempt::First, writer, context)
             } else {
                 break;
@@ -503,7 +513,7 @@ impl DeliveryQueue {
         let is_dup = id.is_some() && number < self.dup_below;
         let was_in_flight = id.is_some() && number < self.droppable;
         let repeat = if is_dup { SendAttempt::Again } else { SendAttempt::First };
-        let is_sent = (was_in_flight || !delivery.record.is_expired(context.now))
+        let is_sent = !self.drops(&delivery.record, was_in_flight, context)
             && delivery.send(id, repeat, writer, context);
 
         let expects = if delivery.qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
@@ -519,6 +529,23 @@ impl DeliveryQueue {
         };
         self.pass(number, flight);
         is_sent
+    }
+
+    /// Whether a record is dropped as expired. One that was in flight is sent again [4.3.3-7], unless it is a
+    /// result: a lock that has lost its link must not open when it comes back.
+    fn drops(
+        &mut self,
+        record: &Rc<SharedRecord>,
+        was_in_flight: bool,
+        context: &ListenerContext<'_>,
+    ) -> bool {
+        let Some(fields) = record.expiring().filter(|fields| context.is_expired(fields)) else {
+            return false;
+        };
+        if fields.egress.is_some() {
+            self.expired = Some(Rc::clone(record));
+        }
+        fields.egress.is_some() || !was_in_flight
     }
 
     /// Marks record `number` as sent or skipped on this connection. `flight` is the acknowledgement to

@@ -230,10 +230,8 @@ impl PacketReader {
             origin,
             expires_at_ms,
             skipped_bytes,
-            is_queued: None,
-            subscription_id: None,
             is_of_site,
-            had_by: None,
+            ..RecordFields::default()
         };
 
         let topic = TopicHash::new(topic);

@@ -16,7 +16,7 @@ from typing import Any, Callable
 from statefun import Message
 
 from .._calls.context import END, ENDED, FORGET, CallContext
-from .._calls.effects import Effect, encode_message
+from .._calls.effects import Effect, encode_message, encoded
 from .._calls.ended import Ended, decode, enter, enter_new, stored_objects, time_of, with_note
 from .._calls.errors import Reject
 from .._classes.members import Members
@@ -242,8 +242,7 @@ def _drop_effects_on_id(members: Members, context: CallContext, ended: Ended) ->
     egresses = set()
     has_asked = False
     for effect in context.sent:
-        encoded = effect if isinstance(effect, bytes) else effect[0](effect[1])
-        for number, content in fields(encoded):
+        for number, content in fields(encoded(effect)):
             parts = dict(fields(content))
             if number == _RECORD:
                 egress = f"{parts[1].decode()}/{parts[2].decode()}"
@@ -260,7 +259,7 @@ def _drop_effects_on_id(members: Members, context: CallContext, ended: Ended) ->
                 elif not target and not token.startswith(f"{own.typename}>"):
                     break
         else:
-            kept.append(encoded)
+            kept.append(effect)
 
     context.sent[:] = kept
     ended.asks_left -= has_asked

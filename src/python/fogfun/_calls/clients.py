@@ -9,7 +9,7 @@ from .errors import Refuse
 CLIENT = "fogfun/http"
 """The function type of an HTTP client that waits."""
 REFUSAL = "fogfun.types/request-refused"
-"""The type of a text that the HTTP ingress sends with the status 422."""
+"""The type of a refusal's reason. Any status but 422 precedes it as the byte `FF` and three digits."""
 
 
 def has_waiting_client(context: CallContext) -> bool:
@@ -17,7 +17,7 @@ def has_waiting_client(context: CallContext) -> bool:
 
 
 def send_refusal(context: CallContext, client_id: str, error: Refuse) -> None:
-    """The caller must have undone the effects of the method that has refused."""
+    status = b"" if error.status == 422 else b"\xff%d" % error.status
     reason = str(error).encode(errors="backslashreplace")
-    context.send(LazyMessage(CLIENT, client_id, Value(REFUSAL, True, reason)))
-    context.rejection = error
+    context.send(LazyMessage(CLIENT, client_id, Value(REFUSAL, True, status + reason)))
+    context.rejections += (error,)

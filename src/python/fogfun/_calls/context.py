@@ -99,7 +99,7 @@ class CallContext(UserFacingContext):
         "headers",
         "is_last_window",
         "must_overtake",
-        "rejection",
+        "rejections",
         "sent",
         "states_before",
         "unawaited",
@@ -139,8 +139,8 @@ class CallContext(UserFacingContext):
         self.ended: Any = None
         self.unawaited: CodeType | None = None
         self.unread: tuple[LostAnswer, ...] = ()
-        # The `Reject` of a continuation whose message this call has sent, or the `Refuse` for its client.
-        self.rejection: Exception | None = None
+        # The `Refuse` for the call's client, and the `Reject` of a continuation whose message it has sent.
+        self.rejections: tuple[Exception, ...] = ()
 
     @property
     def address(self) -> SdkAddress:

@@ -22,7 +22,7 @@ from statefun.core import parse_typename
 from statefun.request_reply_pb2 import Address, FromFunction
 
 from .._values.typed import CONTENT, TYPENAME, WINDOWS_MESSAGE, encoded_value, value_head
-from .._values.wire import checked, field, text_field, varint
+from .._values.wire import checked, field, fields, text_field, varint
 
 Effect = Union[bytes, Tuple[Callable[[Any], bytes], Any]]
 """An encoded effect, or an encoder and its object, which may change until the function has returned."""
@@ -85,6 +85,16 @@ class Effects:
         # A timer that its own call has replaced is empty.
         parts += sorted(filter(None, self._sent), key=_FIRST_BYTE)
         return field(_RESULT, b"".join(parts)) if parts else b""
+
+
+def encoded(effect: Effect) -> bytes:
+    return effect if isinstance(effect, bytes) else effect[0](effect[1])
+
+
+def is_message_to_other(effect: Effect, own: Any) -> bool:
+    """Whether an effect is a message that does not go to the address `own`."""
+    head = field(b"\x0a", _typename(own.typename) + text_field(b"\x1a", own.id))
+    return any(number == 2 and not content.startswith(head) for number, content in fields(encoded(effect)))
 
 
 def _check_closed_windows(context: Any, sent: list[bytes]) -> None:

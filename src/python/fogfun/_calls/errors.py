@@ -38,12 +38,18 @@ class Reject(Exception):
 
 
 class Refuse(Reject):
-    """Undoes the call, and answers a waiting HTTP client with the status 422 and the reason.
+    """Answers a waiting HTTP client with a status from 400 to 499 and the reason, without a dead letter.
 
-    That leaves no dead letter. Without such a client, it is a plain `Reject`.
+    Raised, it undoes the call, and is a plain `Reject` if no client waits. Returned, it commits the call.
     """
 
     __module__ = "fogfun"
+
+    def __init__(self, reason: object = "", status: int = 422) -> None:
+        if not isinstance(status, int) or not 400 <= status <= 499:
+            raise ValueError(f"`Refuse` takes a status from 400 to 499, not {status!r}")
+        super().__init__(reason)
+        self.status = int(status)
 
 
 class EarlierReject(Reject):

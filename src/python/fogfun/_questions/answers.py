@@ -23,7 +23,8 @@ from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
 from .._calls.clients import CLIENT, send_refusal
-from .._calls.context import LostAnswer
+from .._calls.context import FORGET, LostAnswer
+from .._calls.effects import is_message_to_other
 from .._calls.ended import enter_asker
 from .._calls.errors import EarlierReject, Refuse, Reject, Skipped, report
 from .._calls.sending import send
@@ -49,6 +50,10 @@ _REQUEST_FAILED = Value("fogfun.types/request-failed", True, b"")
 _OBJECT_ANSWER = "fogfun.types/object-answer"
 # The node repeats no more of a question either.
 _QUOTE_CHARACTERS_MAX = 120
+_LOST_CLEAN_UP = (
+    "`raise Refuse` has undone this continuation's messages or its `forget()`. Write `return Refuse(…)` to"
+    " keep them, or raise it before them. Mend the code first, and then retry this dead letter"
+)
 
 
 class Answers:
@@ -194,8 +199,11 @@ class Answers:
     ) -> Any:
         """Runs a method. After an error its effects are undone, and the call goes on without them."""
         undo = context.prepare_undo()
+        sent_count = len(context.sent)
 
         def recover(error: Exception) -> None:
+            is_refused = isinstance(error, Refuse) and reply and not undoes_all
+            loses_clean_up = is_refused and _has_cleaned_up(context, sent_count)
             undo()
             if isinstance(error, Reject) and reply and not _is_client(reply):
                 _send_answer(context, reply, {"failure": str(error), "rejected": undoes_all})
@@ -205,12 +213,21 @@ class Answers:
                 send_refusal(context, reply["to"][1], error)
             else:
                 on_error(error.args[0] if isinstance(error, _NotRun) else error)
+            if loses_clean_up:
+                on_error(Reject(_LOST_CLEAN_UP).with_traceback(error.__traceback__))
 
         try:
             result = self._run(context, None, body)
         except Exception as error:
             return recover(error)
         return _recovering(result, recover) if inspect.isawaitable(result) else result
+
+
+def _has_cleaned_up(context: Any, sent_count: int) -> bool:
+    """Whether the running method has ended its object, or sent a message to another one."""
+    if FORGET in context.written and not context.ended:
+        return True
+    return any(is_message_to_other(effect, context.address) for effect in context.sent[sent_count:])
 
 
 class _NotRun(Exception):
@@ -229,10 +246,14 @@ def reply_with(
     if isinstance(result, Failed) and (_is_operator(reply) or any(result is answer for answer in received)):
         # The method that has asked keeps its effects, and so does one that returns its failure.
         result = dataclasses.replace(result, rejected=False)
+    if isinstance(result, Refuse) and not _is_client(reply):
+        result = Failed(str(result), rejected=False)
     if isinstance(result, Continued):
         question_of(result)["reply"] = with_short_ticket(reply) if context.node_takes_short_tickets else reply
         if _is_operator(reply):
             send_to_operator(context, reply, {"has_run": True})
+    elif isinstance(result, Refuse):
+        send_refusal(context, reply["to"][1], result)
     elif _is_client(reply) and isinstance(result, Failed):
         # Its reason and body may be those of a service, which the client is not meant to read.
         context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
@@ -283,7 +304,7 @@ def _send_continuation(context: Any, question: dict[str, Any], error: Exception)
     own = context.address
     answers = question["answers"]
     if isinstance(error, Reject):
-        context.rejection = error
+        context.rejections += (error,)
         question = _with_rejection(context, question, error)
 
     # The last answer has never been in the state, so it may not fit a message beside the others.
@@ -291,9 +312,6 @@ def _send_continuation(context: Any, question: dict[str, Any], error: Exception)
         largest = max(range(len(answers)), key=lambda number: len(state_json(answers[number])))
         answers[largest] = too_large(answers[largest])
     context.send(LazyMessage(own.typename, own.id, Value(CONTINUATION, True, state_json(question))))
-    reply = question.get("reply")
-    if reply and _is_client(reply) and isinstance(error, Reject):
-        context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
 
 
 def _with_rejection(context: Any, question: dict[str, Any], error: Reject) -> dict[str, Any]:

@@ -20,7 +20,7 @@ from inspect import Parameter
 from typing import Any, Dict, Union, get_args, get_origin
 
 from .._calls.context import LostAnswer
-from .._calls.errors import Reject
+from .._calls.errors import Refuse, Reject
 from .._classes.members import Members
 from .._classes.methods import Method
 from .._classes.readers import localise
@@ -208,7 +208,7 @@ def _options(annotation: Any, names: dict[str, Any]) -> list[Any]:
 
 def _without_failed(options: list[Any]) -> Any:
     """`None` alone has no codec, and needs none."""
-    rest = tuple(option for option in options if option is not Failed)
+    rest = tuple(option for option in options if option not in (Failed, Refuse))
     return Any if rest in ((), (type(None),)) else Union[rest]
 
 

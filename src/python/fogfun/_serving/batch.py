@@ -188,8 +188,8 @@ class Handler:
                 effects.add(context, specs)
                 if context.unread:
                     unread += _unread(handled, context.unread)
-                if context.rejection is not None:
-                    self.on_rejection(context.rejection)
+                for rejection in context.rejections:
+                    self.on_rejection(rejection)
             except BaseException as error:
                 if forks.is_child:
                     forks.end_child(error)

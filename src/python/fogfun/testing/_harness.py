@@ -79,6 +79,7 @@ class Harness:
         self._window_errors: List[Exception] = []
         self._skipped: List[str] = []
         self._caught: List[Exception] = []
+        self._refusals: List[Exception] = []
         # For the waiting message of each rejected continuation, the error that it raises instead of running.
         self._rejections: Dict[Message, Exception] = {}
         self._clock = Clock()
@@ -194,7 +195,7 @@ class Harness:
     def request(self, path: str, body: Any = None) -> Effects:
         """Posts to `/APP/CLASS/ID/METHOD` as a client that waits, and delivers the messages that follow.
 
-        Raises the `Refuse` for which that client would get the status 422.
+        Raises the `Refuse` that this client would get, once those messages are delivered.
         """
         for function, members in self._classes.items():
             for method in members.methods.values():
@@ -331,10 +332,18 @@ class Harness:
         That includes the results that the application's own topics get. Returns what the functions have sent meanwhile.
         """
         total = Effects()
+        refusals = self._refusals
+        self._refusals = []
         for _ in range(_HOPS_MAX):
             if not self._waiting and not self._returning:
+                if refusals:
+                    raise refusals[0]
                 return total
-            self._deliver_round(total)
+            try:
+                self._deliver_round(total)
+            finally:
+                refusals += self._refusals
+                self._refusals.clear()
         raise RuntimeError(_ENDLESS)
 
     def _deliver_round(self, total: Effects) -> None:
@@ -562,7 +571,7 @@ class Harness:
         self._clock.apply(address, specs, result)
         _store(result.state_mutations, states)
         if self._caught and any(message.value_typename() == REFUSAL for message in messages):
-            raise self._caught[0]
+            self._refusals.append(self._caught.pop(0))
         self._enqueue(messages, address)
         continuations = (message for message in messages if message.value_typename() == CONTINUATION)
         self._rejections.update(zip(continuations, self._caught))

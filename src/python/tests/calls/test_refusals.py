@@ -31,6 +31,27 @@ class Card(Function, app=app):
         self.cents = 8
         raise Refuse(f"{answer.reason}, rejected: {answer.rejected}")
 """
+RENTAL = """from fogfun import *
+app = App("site")
+class Bike(Function, app=app):
+    is_free: bool = True
+    def reserve(self):
+        self.is_free = False
+    def release(self):
+        self.is_free = True
+class Rental(Function, app=app):
+    @on_request
+    def start(self):
+        return self.ask(Bike.of("b").reserve, timeout=9).then(self.reserved)
+    def reserved(self, answer: None | Failed) -> int | Refuse:
+        Bike.of("b").release()
+        ENDING
+    @on_request
+    def relay(self):
+        return self.ask(Rental.of("other").start, timeout=9).then(self.relayed)
+    def relayed(self, answer: int | Failed):
+        return f"{answer.reason}, rejected: {answer.rejected}"
+"""
 KETTLE = """from dataclasses import dataclass
 from typing import List, Literal
 from fogfun import *
@@ -87,6 +108,38 @@ class Refusals(unittest.TestCase):
         for method in ("top_up", "relay"):
             with self.assertRaises(Refuse):
                 shop.call("shop/card", "a", method)
+
+
+class CleanUps(unittest.TestCase):
+    def rental(self, ending: str) -> Harness:
+        return Harness(load(RENTAL, ("ENDING", ending)))
+
+    def test_a_returned_refusal_commits_and_has_its_status(self) -> None:
+        site = self.rental("return Refuse('no credit', status=402)")
+        with self.assertRaisesRegex(Refuse, "no credit") as raised:
+            site.request("/site/rental/a/start")
+        self.assertEqual((raised.exception.status, site.state("site/bike", "b", "is_free")), (402, True))
+
+    def test_a_status_precedes_the_reason(self) -> None:
+        site = self.rental("return Refuse('no credit', status=402)")
+        site._handler.on_rejection = lambda _: None
+        self.assertEqual(site.request("/site/rental/a/start").reply, b"\xff402no credit")
+
+    def test_a_raised_refusal_after_a_clean_up_is_a_dead_letter(self) -> None:
+        site = self.rental("raise Refuse('no credit')")
+        with self.assertRaisesRegex(Reject, "Write `return Refuse.*Mend the code first"):
+            site.request("/site/rental/a/start")
+        self.assertFalse(site.state("site/bike", "b", "is_free"))
+
+    def test_an_asker_gets_a_returned_refusal_as_a_failure_and_a_message_drops_it(self) -> None:
+        site = self.rental("return Refuse('no credit')")
+        self.assertEqual(site.request("/site/rental/a/relay").reply, "no credit, rejected: False")
+        site.call("site/rental", "a", "start")
+        self.assertTrue(site.state("site/bike", "b", "is_free"))
+
+    def test_a_status_that_clients_would_repeat_is_a_mistake(self) -> None:
+        with self.assertRaisesRegex(ValueError, "from 400 to 499, not 503"):
+            Refuse("busy", status=503)
 
 
 class MistypedRequests(unittest.TestCase):

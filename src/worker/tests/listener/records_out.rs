@@ -502,3 +502,51 @@ fn entities_are_announced_and_again_when_home_assistant_starts() {
         assert_eq!(rig.drain(client).len(), 1);
     }
 }
+
+fn rig_whose_results_expire(qos: u8) -> Rig {
+    let yaml = MODULE.replace("qos: 1}", &format!("qos: {qos}, giveUpAfter: 1 min}}"));
+    Rig::with_settings(1, limits(), &yaml, |_| ())
+}
+
+fn show_clock(rig: &mut Rig, unix_ms: u64) {
+    use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
+
+    let clock = WallClock { at: rig.bench.now, unix_ms, source: ClockSyncStatus::Synchronised };
+    let notice = crate::io::Broadcast::Notice(ConnectorNotice::Clock(clock));
+    rig.bench.tell(0, crate::io::WorkerInput::Broadcast(notice));
+}
+
+#[test]
+fn a_result_expires_in_a_queue_even_if_it_was_in_flight() {
+    for (qos, again) in [(1, &[][..]), (2, &["PUBREL 1"])] {
+        let mut rig = rig_whose_results_expire(qos);
+        let lock = rig.subscriber(persistent("lock"), "out/+", qos);
+        rig.publish("in/a", "open", 0);
+        assert_eq!(rig.hears(lock).len(), 1);
+        rig.hang_up(lock);
+        rig.wait(61_000);
+
+        let back = rig.connect(persistent("lock"));
+        assert_eq!(rig.hears(back), again);
+        let trouble = rig.trouble("results-expired");
+        assert!(trouble.contains("test/out on `out/a`") && trouble.contains("lock"), "{trouble}");
+    }
+}
+
+#[test]
+fn a_time_without_power_counts_towards_the_expiry_of_a_result() {
+    for (off_ms, expected) in [(30_000, &["open"][..]), (61_000, &[])] {
+        let mut rig = rig_whose_results_expire(1);
+        show_clock(&mut rig, 1_000_000);
+        let lock = rig.subscriber(persistent("lock"), "out/+", 1);
+        rig.hang_up(lock);
+        rig.publish("in/a", "open", 0);
+        rig.live();
+        rig.crash();
+
+        let back = rig.connect(persistent("lock"));
+        assert_eq!(rig.drain(back), NOTHING);
+        show_clock(&mut rig, 1_000_000 + off_ms);
+        assert_eq!(rig.drain(back), expected);
+    }
+}

@@ -113,7 +113,8 @@ impl Session {
     /// retried even without a new packet or a commit.
     pub(in crate::listener) fn is_blocked(&self) -> bool {
         let can_send = |connection: &Connection| {
-            connection.writer.has_room() && (self.wants_retained() || self.queue.is_unread())
+            connection.writer.has_room()
+                && (self.wants_retained() || self.queue.is_unread() || self.queue.awaits_clock)
         };
         self.connection.as_deref().is_some_and(|connection| {
             connection.has_waiting() || connection.is_throttled || can_send(connection)
@@ -124,6 +125,16 @@ impl Session {
         let Some(connection) = self.connection.as_deref_mut().filter(|it| it.is_open()) else { return };
         let skipped = self.queue.give_up_skipped(&mut connection.writer, context);
         context.state.status.discarded += self.queue.send(&mut connection.writer, context);
+        if let Some(result) = self.queue.expired.take()
+            && let Some(RecordFields { egress: Some(egress), topic, .. }) = result.expiring()
+        {
+            let text = format!(
+                "a result of {egress} on `{}` expired before {} took it",
+                topic.escape_debug(),
+                self.name()
+            );
+            context.event(AlarmKind::ResultsExpired, &text);
+        }
         if skipped > 0 {
             self.dropped += skipped;
             context.state.status.dropped += skipped;

@@ -1,0 +1,156 @@
+//! The repeat of a request with an idempotency key gets the reply of the first.
+
+use std::time::Duration;
+
+use fogfun_core::admin::AdminRequest;
+use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
+use fogfun_core::limits::WorkerLimits;
+use fogfun_core::state::key::Key;
+use fogfun_core::value::Address;
+use fogfun_core::value::message::{Headers, METHOD};
+use fogfun_http::connector::{CommitNotice, PostedRecord};
+
+use super::bench::*;
+use crate::io::ShellRequest;
+
+/// A request's text is its reply, or says that it fails, or names an id that replies in its place.
+fn bench_with(workers: usize, limits: WorkerLimits) -> Bench {
+    let function = module(|context, text| match text.split_once(' ') {
+        Some(("via", id)) => {
+            let client = context.caller().unwrap().id();
+            context.send(address("test/a", id), format!("answer {client}"))
+        }
+        Some(("answer", client)) => context.send(Address::new(REPLY_TYPE, client)?, "passed on"),
+        _ if text == "fail" => Err(fogfun_core::FunctionError::terminal("it fails")),
+        _ if text == "silent" => Ok(()),
+        _ => context.reply(text),
+    });
+    Bench::new(workers, limits, function)
+}
+
+fn bench(workers: usize) -> Bench {
+    bench_with(workers, limits())
+}
+
+fn request_with(id: &str, key: &str, text: &str, headers: &[(&str, &str)]) -> PostedRecord {
+    let mut all = Headers::new();
+    headers.iter().for_each(|(name, value)| all.push(name, value.as_bytes()));
+    let target = address("test/a", id);
+    let idempotency = Some((key.into(), 1));
+    let record =
+        PostedRecord { target, value: text.into(), headers: Some(all.into()), idempotency, reply_to: None };
+    PostedRecord { reply_to: record.keyed_client(), ..record }
+}
+
+fn request(key: &str, text: &str) -> PostedRecord {
+    request_with("x", key, text, &[(METHOD, "rent"), ("property.user", "ada")])
+}
+
+/// Returns the outcomes and the replies that the shell has got.
+fn heard(bench: &mut Bench) -> Vec<String> {
+    let words = |output| match output {
+        ShellRequest::DriverMessage { message, .. } => match message.get().unwrap() {
+            CommitNotice::Taken { taken, .. } => format!("{taken:?}"),
+            CommitNotice::Fetchable(_) => panic!("nothing is fetchable"),
+        },
+        ShellRequest::Replied { value, .. } if value.typename == FAILURE_TYPENAME => "failed".to_owned(),
+        ShellRequest::Replied { value, .. } => value.get::<String>().unwrap(),
+        other => panic!("{other:?}"),
+    };
+    bench.heard_over_http().into_iter().map(words).collect()
+}
+
+fn post(bench: &mut Bench, record: PostedRecord) -> Vec<String> {
+    bench.take(record);
+    bench.live();
+    heard(bench)
+}
+
+#[test]
+fn a_reply_outlasts_a_crash_a_fold_other_workers_and_the_list_of_keys() {
+    let mut bench = bench(2);
+    assert_eq!(post(&mut bench, request("first", "bike 7")), ["Accepted", "bike 7"]);
+    bench.pass_time(Duration::from_secs(600));
+    post(&mut bench, request("second", "bike 8"));
+
+    for workers in [2, 3, 1] {
+        bench.restart(workers);
+        assert_eq!(post(&mut bench, request("first", "bike 7")), ["bike 7", "Joined"]);
+        bench.fold();
+    }
+}
+
+#[test]
+fn another_user_or_another_body_gets_no_reply() {
+    let mut bench = bench(1);
+    post(&mut bench, request("k", "secret"));
+    let of_bob = request_with("x", "k", "secret", &[(METHOD, "rent"), ("property.user", "bob")]);
+    assert_eq!(post(&mut bench, of_bob), ["Repeated"]);
+    assert_eq!(post(&mut bench, request("k", "other")), ["Reused"]);
+}
+
+#[test]
+fn a_repeat_waits_only_for_a_method() {
+    let mut bench = bench(1);
+    for (headers, outcome) in [(&[(METHOD, "rent")][..], "Joined"), (&[], "Repeated")] {
+        assert_eq!(post(&mut bench, request_with(outcome, "k", "silent", headers)), ["Accepted"]);
+        assert_eq!(post(&mut bench, request_with(outcome, "k", "silent", headers)), [outcome]);
+    }
+}
+
+#[test]
+fn a_dead_letter_and_a_dropped_request_end_the_wait() {
+    let mut bench = bench(1);
+    post(&mut bench, request("dead", "fail"));
+    bench.take(request("dropped", "never"));
+    bench.ask_all(AdminRequest::MessageDrop { function_type: "test/a".to_owned(), id: None });
+    bench.live();
+    heard(&mut bench);
+
+    assert_eq!(post(&mut bench, request("dead", "fail")), ["failed", "Joined"]);
+    assert_eq!(post(&mut bench, request("dropped", "never")), ["failed", "Joined"]);
+}
+
+#[test]
+fn a_reply_that_crosses_a_cut_from_another_worker_is_stored_in_that_frame() {
+    let mut bench = bench(2);
+    let request = || request_with(&id_of(0, 2), "k", &format!("via {}", id_of(1, 2)), &[(METHOD, "rent")]);
+    bench.take(request());
+    bench.run(0, 1);
+    while bench.pass(0, 1) {}
+    bench.run(1, 1);
+    bench.cut();
+    bench.gather();
+    bench.restart(2);
+
+    heard(&mut bench);
+    assert_eq!(post(&mut bench, request()), ["passed on", "Joined"]);
+}
+
+#[test]
+fn replies_are_bounded_through_restarts_and_go_after_a_day() {
+    let mut bench = bench_with(1, WorkerLimits { backlog_bytes_max: 16 * 2_000, ..limits() });
+    let text = "x".repeat(500);
+    let is_kept = |bench: &mut Bench, key: &str| {
+        post(bench, request(key, &text));
+        bench.restart(1);
+        post(bench, request(key, &text)) != ["Repeated"]
+    };
+    assert_eq!(["a", "b", "c", "d"].map(|key| is_kept(&mut bench, key)), [true, true, true, false]);
+    post(&mut bench, request("e", &text));
+    assert_eq!(bench.counter(0, "replies-not-kept"), 1);
+
+    bench.fold();
+    bench.pass_time(Duration::from_hours(29));
+    assert!(is_kept(&mut bench, "f"));
+    for _ in 0..3 {
+        bench.fold();
+        bench.send(&address("test/a", "y"), "silent");
+        bench.live();
+    }
+    bench.fold();
+    assert_eq!(
+        bench.stored(|key| matches!(key, Key::Seen { id, scope: b"reply" } if id.starts_with('k'))),
+        1
+    );
+}
