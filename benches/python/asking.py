@@ -19,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, descendants, until  # noqa: E402
+from processes import Bed, Node, cpu_seconds_of, descendants, until  # noqa: E402
 
 QUESTIONS_PER_ID = 100
 PEERS = {"function": "an asked function", "url": "the same function behind a URL on loopback"}
@@ -83,19 +83,25 @@ def main() -> None:
 def measure_rates(park: Park, rounds: int, questions: int) -> None:
     ids = range(questions // QUESTIONS_PER_ID)
 
-    def rate_of(peer: str) -> float:
-        begin = time.monotonic()
+    def cpu_seconds() -> float:
+        return sum(map(cpu_seconds_of, [pid for it in park.node.bed.processes for pid in (it.pid, *descendants(it.pid))]))
+
+    def measure(peer: str) -> tuple[float, float]:
+        """Returns the rate, and the microseconds of CPU time that all processes take for one answer."""
+        begin, cpu_before = time.monotonic(), cpu_seconds()
         park.ask(peer, ids)
         park.await_answers(ids)
-        return len(ids) * QUESTIONS_PER_ID / (time.monotonic() - begin)
+        count = len(ids) * QUESTIONS_PER_ID
+        return count / (time.monotonic() - begin), (cpu_seconds() - cpu_before) * 1e6 / count
 
     # The first round only warms up.
-    rates = [{peer: rate_of(peer) for peer in PEERS} for _ in range(rounds + 1)][1:]
+    measured = [{peer: measure(peer) for peer in PEERS} for _ in range(rounds + 1)][1:]
 
-    print(f"| medians of {rounds} rounds | answers/s |\n|---|---|")
+    print(f"| medians of {rounds} rounds | answers/s | CPU time for each |\n|---|---|---|")
     for peer, name in PEERS.items():
-        print(f"| {name} | {statistics.median(it[peer] for it in rates):,.0f} |")
-    ratios = [it["function"] / it["url"] for it in rates]
+        rate, cpu_us = map(statistics.median, zip(*(it[peer] for it in measured)))
+        print(f"| {name} | {rate:,.0f} | {cpu_us:.0f} µs |")
+    ratios = [it["function"][0] / it["url"][0] for it in measured]
     print(
         f"\nThe function has {statistics.median(ratios):.2f} times the rate of the URL, and the rounds range"
         f" from {min(ratios):.2f} to {max(ratios):.2f}.\n"

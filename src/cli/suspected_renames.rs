@@ -70,7 +70,8 @@ fn unrelated_names(data: &Path) -> Result<UnrelatedNames, Failure> {
 /// Returns the refusals in the log of a first start, if there are any.
 pub(super) fn refusals_in(log: &str) -> Option<String> {
     let lines: Vec<&str> = log.lines().collect();
-    let refusals = lines.windows(3).filter(|lines| lines[0].ends_with(SuspectedRename::HARM));
+    let refusals =
+        lines.windows(3).filter(|lines| SuspectedRename::HARMS.iter().any(|harm| lines[0].ends_with(harm)));
     let mut refusals: Vec<String> = refusals.map(|lines| lines.join("\n")).collect();
     refusals.dedup();
     (!refusals.is_empty()).then(|| refusals.join("\n"))

@@ -37,7 +37,9 @@ pub(crate) struct Declarations {
 
 impl Declarations {
     pub(crate) fn parse(json: &str) -> Result<Self, serde_json::Error> {
-        let mut declarations: Self = serde_json::from_str(json)?;
+        let mut value = serde_json::from_str(json)?;
+        take_named_types(&mut value);
+        let mut declarations: Self = serde_json::from_value(value)?;
         for (function_type, object) in for_operator::Declarations::parse(json).objects {
             let Some(class) = declarations.classes.get_mut(&function_type) else { continue };
             for field in object.fields {
@@ -47,6 +49,20 @@ impl Declarations {
             }
         }
         Ok(declarations)
+    }
+}
+
+/// Replaces each `type` by the `named_type` beside it, which earlier versions skip.
+fn take_named_types(json: &mut Value) {
+    match json {
+        Value::Array(items) => items.iter_mut().for_each(take_named_types),
+        Value::Object(keys) => {
+            if let Some(named) = keys.get("named_type").filter(|it| it.is_array()).cloned() {
+                keys.insert("type".to_owned(), named);
+            }
+            keys.values_mut().for_each(take_named_types);
+        }
+        _ => {}
     }
 }
 

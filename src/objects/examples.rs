@@ -59,7 +59,7 @@ fn example(shape: &Shape, structs: &Structs, within: &[&str]) -> Value {
     match shape {
         Shape::Any | Shape::AnyNumber | Shape::Tagged(_) => json!(1),
         Shape::Scalar(_) => scalar(&shape.kind()),
-        Shape::Optional(inner) => part(inner),
+        Shape::Optional(shape) | Shape::Named { shape, .. } => part(shape),
         Shape::List(item) | Shape::Set(item) => match part(item) {
             Value::Null => json!([]),
             item => json!([item]),

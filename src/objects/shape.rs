@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub(crate) use tracer::ShapeTracer;
 
+const NAMED: &str = "named";
+
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(from = "Value", into = "Value")]
 pub enum Shape {
@@ -31,6 +33,12 @@ pub enum Shape {
     Set(Box<Shape>),
     Map(Box<Shape>, Box<Shape>),
     Tuple(Vec<Shape>),
+    /// An item of Python's `NamedTuple`, which is stored by its position.
+    Named {
+        name: String,
+        is_required: bool,
+        shape: Box<Shape>,
+    },
     Union(Vec<Shape>),
     /// The struct's name, `#`, and what makes the name unique.
     Struct(String),
@@ -63,6 +71,23 @@ impl Shape {
         }
     }
 
+    pub(crate) fn unnamed(&self) -> &Self {
+        if let Self::Named { shape, .. } = self { shape } else { self }
+    }
+
+    fn name(&self) -> Option<&str> {
+        if let Self::Named { name, .. } = self { Some(name) } else { None }
+    }
+
+    /// Returns the first name of a `NamedTuple` that is now at another position, with both positions.
+    pub(crate) fn moved_item<'a>(old: &'a [Self], new: &[Self]) -> Option<(&'a str, usize, usize)> {
+        old.iter().enumerate().find_map(|(from, item)| {
+            let name = item.name()?;
+            let to = new.iter().position(|other| other.name() == Some(name))?;
+            (to != from).then_some((name, from, to))
+        })
+    }
+
     pub(crate) fn is_optional(&self) -> bool {
         matches!(self, Self::Optional(_))
     }
@@ -84,6 +109,7 @@ impl Shape {
             Self::Set(_) => Kind::Set,
             Self::Map(..) => Kind::Map,
             Self::Tuple(_) => Kind::Tuple,
+            Self::Named { shape, .. } => shape.kind(),
             Self::Union(_) => Kind::Union,
             Self::Struct(_) => Kind::Struct,
             Self::Choice(_) => Kind::Choice,
@@ -98,6 +124,7 @@ impl From<Shape> for Value {
         match shape {
             Shape::Any | Shape::AnyNumber => {}
             Shape::Scalar(kind) => return json!([kind]),
+            Shape::Named { name, is_required, shape } => return json!([NAMED, name, is_required, shape]),
             Shape::Optional(item) | Shape::List(item) | Shape::Set(item) => list.push((*item).into()),
             Shape::Map(key, item) => list.extend([Self::from(*key), Self::from(*item)]),
             Shape::Tuple(parts) | Shape::Union(parts) => list.extend(parts.into_iter().map(Self::from)),
@@ -117,6 +144,11 @@ impl From<Value> for Shape {
         let shapes = || parts.iter().cloned().map(Self::from).collect();
         let boxed = |part: &Value| Box::new(Self::from(part.clone()));
         let member = |pair: &Value| (pair[0].as_str().unwrap_or_default().to_owned(), pair[1].clone());
+        if let [Value::String(name), Value::Bool(is_required), shape] = parts
+            && kind == NAMED
+        {
+            return Self::Named { name: name.clone(), is_required: *is_required, shape: boxed(shape) };
+        }
         match (Kind::deserialize(kind).unwrap_or(Kind::Any), parts) {
             (Kind::Any, [Value::String(tag)]) => Self::Tagged(tag.clone()),
             (Kind::Any, _) => Self::Any,

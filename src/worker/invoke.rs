@@ -242,7 +242,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.trace_invocation(index, envelopes, effects);
         }
 
-        self.apply_state(now, index, deletes, effects);
+        let replaced_bytes = self.apply_state(now, index, deletes, effects);
         self.timers.cancel_found(now, &own_timers, &mut self.epochs);
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
@@ -250,7 +250,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
 
         self.consume_and_send(now, index, envelopes, effects);
-        self.epochs.add_dirty(bytes);
+        self.epochs.add_dirty(bytes - replaced_bytes);
         Ok(())
     }
 
@@ -361,7 +361,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         at: InstanceIndex,
         deletes: EntriesToDelete,
         effects: &mut Effects,
-    ) {
+    ) -> usize {
+        let mut replaced_bytes = 0;
         let Instance { address, states, .. } = self.instances.at(at);
         let bytes_max = self.config.limits.sizes.value_bytes;
         states.delete(address, deletes);
@@ -370,11 +371,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 downtime.note_written(address, &mutation);
             }
             self.large_states.note_change(now, address, &mutation, bytes_max, &mut self.outputs);
-            states.apply(address, mutation, self.account.limit());
+            replaced_bytes += states.apply(address, mutation, self.account.limit());
         }
         if states.is_dirty() {
             self.instances.touch(at);
         }
+        replaced_bytes
     }
 
     #[inline]

@@ -79,18 +79,31 @@ impl StateCache {
 
     /// Applies a state change in the working epoch. Before a clear, the caller must [`delete`](Self::delete)
     /// the stored entries.
-    pub(crate) fn apply(&mut self, address: &Address, mutation: Mutation, account_bytes: usize) {
+    ///
+    /// Returns the bytes of the new value that an earlier one of this epoch has already taken in the frame.
+    pub(crate) fn apply(&mut self, address: &Address, mutation: Mutation, account_bytes: usize) -> usize {
         let state = self.state(&mutation.name);
         let (subkey, value) = match mutation.change {
             Change::Put { subkey, value } => (subkey, Some(value)),
             Change::Delete { subkey } => (subkey, None),
-            Change::Clear => return state.table(address).clear(account_bytes),
+            Change::Clear => {
+                state.table(address).clear(account_bytes);
+                return 0;
+            }
         };
-        if state.is_value(&subkey) {
-            state.set_value(value, WORKING);
-        } else {
+        if !state.is_value(&subkey) {
             state.table(address).set(subkey, value, WORKING);
+            return 0;
         }
+
+        let replaced_bytes = match (&state.content, &value) {
+            (CachedContent::Value { value: Some(old), written: WORKING, .. }, Some(new)) => {
+                old.value.len().min(new.value.len())
+            }
+            _ => 0,
+        };
+        state.set_value(value, WORKING);
+        replaced_bytes
     }
 
     /// Writes the epoch's changes to the frame. Returns how many of the written entries will expire.

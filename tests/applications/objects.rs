@@ -2,6 +2,7 @@
 //!
 //! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
 
+use std::collections::VecDeque;
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ fn main() -> std::process::ExitCode {
         Ok("gate") => App::new("city").with::<Gate>(),
         Ok("pump") => App::new("plant").zone("Europe/Berlin").port(port()).with::<Pump>(),
         Ok("sensor") => App::new("home").with::<Sensor>().with::<Cart>().with::<Price>(),
+        Ok("plant") => App::new("plant").with::<Machine>(),
         Ok("cart") => App::new("home").with::<Cart>().with::<Price>(),
         Ok("till") => App::new("shop").port(port()).with::<Till>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
@@ -502,5 +504,25 @@ struct Price {}
 impl Price {
     fn of_amount(&self, amount: f64) -> f64 {
         amount
+    }
+}
+
+/// The counterpart of benches/python/histories_app.py.
+#[derive(Default, State)]
+struct Machine {
+    recent: VecDeque<(f64, f64)>,
+}
+
+#[function("plant/machine")]
+impl Machine {
+    #[on("machine/{id}", qos = 1)]
+    fn reading(&mut self, sample: (f64, f64)) -> Result {
+        if self.recent.is_empty() {
+            let items = std::env::var("ITEMS").map_err(|error| error.to_string())?;
+            self.recent.resize(items.parse()?, sample);
+        }
+        self.recent.pop_front();
+        self.recent.push_back(sample);
+        Ok(())
     }
 }

@@ -42,6 +42,8 @@ pub enum RenamedPart {
     Attribute { old: String, new: Vec<String> },
     /// The fixed id of a class that publishes the state.
     Id { old: String, new: String },
+    /// The position of an item of a `NamedTuple`.
+    Position { old: usize, new: usize },
 }
 
 /// The pairs of names that an operator has declared unrelated with `state release`, the newest last.
@@ -76,8 +78,9 @@ pub type StoredName<'a> = (&'a str, Option<&'a str>);
 impl SuspectedRename {
     /// The advice that follows [`text`](Self::text).
     pub const ADVICE: &str = "Its messages are kept.";
-    /// The end of the first of the three lines of a [`refusal`](Self::refusal).
-    pub const HARM: &str = ", so it would start again from default values.";
+    /// The possible ends of the first of the three lines of a [`refusal`](Self::refusal).
+    pub const HARMS: [&str; 2] =
+        [", so it would start again from default values.", ", so it would read another item's values."];
 
     /// Whether the new code would leave stored values behind. It does not if the old name has none, or if it
     /// returns to names that all have values.
@@ -101,6 +104,9 @@ impl SuspectedRename {
             }
             Some(RenamedPart::Id { old, new }) => {
                 (format!("{state} of {old}"), vec![format!("{state} of {new}")])
+            }
+            Some(RenamedPart::Position { old, new }) => {
+                (format!("{state}[{old}]"), vec![format!("{state}[{new}]")])
             }
         };
 
@@ -134,11 +140,14 @@ impl SuspectedRename {
     /// Tells the operator of a node that runs the new code which class waits, and what ends the wait. The
     /// text has no final full stop.
     pub fn text(&self) -> String {
+        let harm =
+            if self.has_moved() { "mixing up its values" } else { "starting again from default values" };
         format!(
-            "{} waits instead of starting again from default values. {}. Is it a rename? If so, {}. If not, run \
-             `fogfun state release {}`, which deletes nothing",
+            "{} waits instead of {harm}. {}. {} If so, {}. If not, run `fogfun state release {}`, which deletes \
+             nothing",
             self.waiting_types(),
             self.finding,
+            self.question(),
             self.remedy_on_node(),
             shell_quoted(&self.function_type)
         )
@@ -147,11 +156,20 @@ impl SuspectedRename {
     /// Tells the author of the new code what a node will do with it.
     pub fn forecast(&self) -> String {
         format!(
-            "{}, so {} will wait. Is it a rename? If so, {}",
+            "{}, so {} will wait. {} If so, {}",
             self.finding,
             self.waiting_types(),
+            self.question(),
             self.remedy
         )
+    }
+
+    fn has_moved(&self) -> bool {
+        matches!(self.part, Some(RenamedPart::Position { .. }))
+    }
+
+    fn question(&self) -> &'static str {
+        if self.has_moved() { "Is it still the same value?" } else { "Is it a rename?" }
     }
 
     fn waiting_types(&self) -> String {
@@ -181,12 +199,16 @@ impl SuspectedRename {
             Some(RenamedPart::Id { .. }) => {
                 "first stop publishing the field, and then change the id and publish it again"
             }
+            Some(RenamedPart::Position { .. }) => {
+                "give it a new name together with its new position, and then its old name again"
+            }
             Some(RenamedPart::Attribute { .. }) | None => {
                 "first add the new one beside the old one, and then remove the old one"
             }
         };
         let Self { finding, remedy, .. } = self;
-        format!("{finding}{}\nIs it a rename? If so, {remedy}.\nIf not, take two steps: {steps}.", Self::HARM)
+        let harm = Self::HARMS[usize::from(self.has_moved())];
+        format!("{finding}{harm}\n{} If so, {remedy}.\nIf not, take two steps: {steps}.", self.question())
     }
 }
 

@@ -1,8 +1,10 @@
 //! Finds the attributes that seem renamed in the dataclasses or structs within a field.
 //!
 //! An attribute's default is the one that its dataclass declares, or else its value in the field's default.
-//! Without either, nothing shows that it is a rename.
+//! Without either, nothing shows that it is a rename. The search also finds the items of a `NamedTuple` that
+//! have moved.
 
+use fogfun_core::admin::suspected_rename::RenamedPart;
 use serde_json::Value;
 
 use super::ClassComparison;
@@ -14,8 +16,7 @@ use crate::shape::{Attribute, Shape};
 pub(super) struct RenamedAttribute {
     /// The attribute's name in the code, after that of its dataclass.
     pub(super) title: String,
-    pub(super) old_key: String,
-    pub(super) new_keys: Vec<String>,
+    pub(super) part: RenamedPart,
 }
 
 /// A part of a field, in the old or the new code.
@@ -54,12 +55,20 @@ impl ClassComparison<'_> {
 impl<'a> AttributeSearch<'a> {
     fn compare(&mut self, old: FieldPart<'a>, new: FieldPart<'a>) {
         let item = |shape| FieldPart { shape, default: None };
-        match (old.shape.present(), new.shape.present()) {
+        match (old.shape.unnamed().present(), new.shape.unnamed().present()) {
             (Shape::Struct(old_name), Shape::Struct(new_name)) => {
                 self.compare_structs([old_name, new_name], old.default, new.default);
             }
             (Shape::List(old) | Shape::Set(old), Shape::List(new) | Shape::Set(new))
             | (Shape::Map(_, old), Shape::Map(_, new)) => self.compare(item(old), item(new)),
+            (Shape::Tuple(old), Shape::Tuple(new))
+                if let Some((name, old, new)) = Shape::moved_item(old, new) =>
+            {
+                self.found.push(RenamedAttribute {
+                    title: name.to_owned(),
+                    part: RenamedPart::Position { old, new },
+                });
+            }
             (Shape::Tuple(old), Shape::Tuple(new)) => {
                 for (old, new) in old.iter().zip(new) {
                     self.compare(item(old), item(new));
@@ -112,7 +121,10 @@ impl<'a> AttributeSearch<'a> {
             if !new_keys.is_empty() {
                 let owner = new_name.split('#').next().unwrap_or_default();
                 let title = format!("{owner}.{}", attribute.name);
-                self.found.push(RenamedAttribute { title, old_key: key.clone(), new_keys });
+                self.found.push(RenamedAttribute {
+                    title,
+                    part: RenamedPart::Attribute { old: key.clone(), new: new_keys },
+                });
             }
         }
     }

@@ -133,14 +133,23 @@ impl ClassComparison<'_> {
         field: &DeclaredField,
         attribute: RenamedAttribute,
     ) -> SuspectedRename {
-        let RenamedAttribute { title, old_key, new_keys } = attribute;
+        let RenamedAttribute { title, part } = attribute;
         let what = format!("the attribute {title} in {}.{}", self.now.name, field.name);
+        let (finding, remedy) = match &part {
+            RenamedPart::Attribute { old, new } => {
+                (finding(&field.place, &what, new), self.now.language.keep_attribute(old))
+            }
+            _ => (
+                at(&field.place, &format!("{what} has moved, although a `NamedTuple` is stored by position")),
+                "put it back at its position, and add new items at the end".to_owned(),
+            ),
+        };
         SuspectedRename {
             function_type: self.function_type.to_owned(),
             name: Some(state.to_owned()),
-            finding: finding(&field.place, &what, &new_keys),
-            remedy: self.now.language.keep_attribute(&old_key),
-            part: Some(RenamedPart::Attribute { old: old_key, new: new_keys }),
+            finding,
+            remedy,
+            part: Some(part),
             ..SuspectedRename::default()
         }
     }

@@ -35,6 +35,8 @@ impl<'a> TypeComparison<'a> {
     /// value in them.
     pub(super) fn problems(&mut self, old: &Shape, new: &Shape, path: &str) -> Vec<String> {
         let inner = format!("{path}[…]");
+        let (old, new) = (old.unnamed(), new.unnamed());
+        let has_default = |item: &Shape| matches!(item, Shape::Named { is_required: false, .. });
         match (old, new) {
             (_, Shape::Any) => Vec::new(),
             (_, Shape::Tagged(tag)) if self.may_have_key(old, tag) => Vec::new(),
@@ -64,7 +66,15 @@ impl<'a> TypeComparison<'a> {
             (Shape::Map(old_key, old), Shape::Map(new_key, new)) => {
                 [self.problems(old_key, new_key, &inner), self.problems(old, new, &inner)].concat()
             }
-            (Shape::Tuple(old), Shape::Tuple(new)) if old.len() == new.len() => {
+            (Shape::Tuple(old), Shape::Tuple(new)) if let Some((name, ..)) = Shape::moved_item(old, new) => {
+                vec![format!(
+                    "`{name}` of {path} has another position, so stored values would change their meaning. Put \
+                     it back, and add new items at the end"
+                )]
+            }
+            (Shape::Tuple(old), Shape::Tuple(new))
+                if new.get(old.len()..).is_some_and(|it| it.iter().all(has_default)) =>
+            {
                 old.iter().zip(new).flat_map(|(old, new)| self.problems(old, new, &inner)).collect()
             }
             (Shape::Tuple(old), Shape::List(new)) => {

@@ -120,6 +120,7 @@ impl Language {
             (Python, Shape::Optional(item)) => format!("{} | None", of(item)),
             (Python, Shape::List(item) | Shape::Set(item)) => format!("{}[{}]", shape.kind(), of(item)),
             (Python, Shape::Map(key, item)) => format!("dict[{}, {}]", of(key), of(item)),
+            (_, Shape::Named { shape, .. }) => self.type_text(shape),
             (Python, Shape::Tuple(items)) => format!("tuple[{}]", all(items, ", ")),
             (Rust, Shape::Any | Shape::AnyNumber) => "any value".to_owned(),
             (Rust, Shape::Scalar(kind)) => rust_name(kind),

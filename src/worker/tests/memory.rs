@@ -56,6 +56,22 @@ fn what_comes_in_while_an_epoch_is_in_flight_fills_one_frame_and_no_more() {
 }
 
 #[test]
+fn a_state_that_each_call_overwrites_counts_once_towards_its_epoch() {
+    const HISTORY: PersistedValue<String> = PersistedValue::new("history");
+    let limits = WorkerLimits { epoch_bytes: 16 * 1024, ..limits() };
+    let mut bench = Bench::new(1, limits, module(|context, _| HISTORY.set(context, "x".repeat(4_000))));
+    let x = address("test/a", "x");
+    bench.send(&x, "the first");
+    bench.cut();
+
+    for _ in 0..20 {
+        bench.send(&x, "another");
+        assert!(!bench.run(0, 100), "the call is not put off");
+    }
+    assert_eq!(bench.counter(0, "epoch-full"), 0);
+}
+
+#[test]
 fn a_full_log_closes_the_intake_and_stops_invocations() {
     let mut bench = Bench::new(1, limits(), module(|_, _| Ok(())));
     bench.send(&address("test/a", "x"), "waits");

@@ -43,6 +43,19 @@ class House(Function, app=app, id='main'):
     def leak(self): pass
 ";
 
+const MACHINE: &str = "from collections import deque
+from typing import NamedTuple
+from fogfun import *
+app = App('plant')
+class Sample(NamedTuple):
+    heat: float
+    load: float
+class Machine(Function, app=app):
+    recent: deque[Sample] = deque(maxlen=600)
+    @on('machine/{id}')
+    def reading(self, sample: Sample): pass
+";
+
 /// Replacements in a class's code, and the suspects that they must cause.
 type EditCase<'a> = (&'a [(&'a str, &'a str)], &'a str);
 
@@ -63,6 +76,7 @@ fn suspects(before: &str, now: &str, renames: &[Rename]) -> String {
     let texts = suspects.iter().map(|it| match &it.part {
         Some(RenamedPart::Attribute { old, new }) => format!(".{old}>.{}", new.join(",")),
         Some(RenamedPart::Id { old, new }) => format!("id {old}>{new}"),
+        Some(RenamedPart::Position { old, new }) => format!("position {old}>{new}"),
         None => format!("{}>{}", it.name.as_ref().unwrap_or(&it.function_type), it.new_names.join(",")),
     });
     texts.collect::<Vec<_>>().join(" ")
@@ -155,6 +169,18 @@ fn in_python_an_attribute_and_a_fixed_id_are_suspected_like_a_field() {
         (&[("class House", "class Alarm"), (stateless, "")], ""),
     ];
     check_edits_in_python(HOUSE, cases);
+}
+
+#[test]
+fn an_item_of_a_named_tuple_is_suspected_only_if_its_name_has_moved() {
+    let cases: &[EditCase<'_>] = &[
+        (&[("heat: float\n    load: float", "load: float\n    heat: float")], "position 0>1"),
+        (&[("heat: float", "at: float\n    heat: float")], "position 0>1"),
+        (&[("heat:", "celsius:")], ""),
+        (&[("load: float", "load: float\n    speed: float = 0")], ""),
+        (&[("deque[Sample] = deque(maxlen=600)", "list[tuple[float, float]] = []")], ""),
+    ];
+    check_edits_in_python(MACHINE, cases);
 }
 
 #[test]

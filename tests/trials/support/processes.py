@@ -100,6 +100,12 @@ def descendants(pid: int) -> list[int]:
     return children + [it for child in children for it in descendants(child)]
 
 
+def cpu_seconds_of(pid: int) -> float:
+    """Returns the CPU time of all threads of a process."""
+    user, system = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
 class Node:
     """A board. `through` is a command such as `env`, which replaces itself with the node.
 

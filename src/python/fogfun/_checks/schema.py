@@ -12,7 +12,8 @@ The node keeps the declarations that last ran, and compares the next ones with t
     objects        by type, what the commands and the page need: see src/core/admin/objects.rs
     functions      the types that are not classes
 
-A type is the `Shape` of its codec, in which a dataclass is only named.
+A type is the `Shape` of its codec, in which a dataclass is only named. If it contains a `NamedTuple`, the key
+`named_type` beside it has the same shape with `["named", NAME, IS_REQUIRED, SHAPE]` for each of its items.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from .._classes.members import Members
 from .._classes.methods import Method
 from .._classes.readers import annotation_of
 from .._codecs.annotations import Attribute
-from .._codecs.codec import ANY, Codec, Shape
+from .._codecs.codec import ANY, Codec, RowShape, Shape
 from .._codecs.stored import StoredCodecs
 from .._questions.continuations import may_continue
 from .._serving.batch import bound_functions
@@ -174,7 +175,7 @@ class _Writer:
         return {
             "name": attribute,
             "place": place,
-            "type": self._of_shape(shape[1] if is_none_left_out else shape),
+            **self._of_type(shape[1] if is_none_left_out else shape),
             "expires": field.spec.duration,
             "topic": field.output.to if field.output else None,
             "has_entity": _has_entity(field),
@@ -204,7 +205,7 @@ class _Writer:
                 {
                     "name": parameter.name,
                     "key": codec.key or parameter.name,
-                    "type": self._of_shape(ANY if parameter in answers else codec.shape),
+                    **self._of_type(ANY if parameter in answers else codec.shape),
                     "is_required": parameter.default is parameter.empty,
                     "is_positional": parameter.kind is not parameter.KEYWORD_ONLY,
                     "is_named": parameter.name in self._keywords.get(attribute, ()),
@@ -212,12 +213,22 @@ class _Writer:
             )
         return declared
 
-    def _of_shape(self, shape: Shape) -> Any:
+    def _of_type(self, shape: Shape) -> Declared:
+        plain = self._of_shape(shape, with_names=False)
+        named = self._of_shape(shape, with_names=True)
+        return {"type": plain} if named == plain else {"type": plain, "named_type": named}
+
+    def _of_shape(self, shape: Shape, *, with_names: bool) -> Any:
         if shape[0] == "dataclass":
             return ["dataclass", self._of_dataclass(*shape[1:])]
         if shape == ANY or shape[0] in ("choice", "enum"):
             return shape
-        return [shape[0], *map(self._of_shape, shape[1:])]
+
+        parts = [self._of_shape(part, with_names=with_names) for part in shape[1:]]
+        if with_names and isinstance(shape, RowShape):
+            names, defaults = shape.cls._fields, shape.cls._field_defaults
+            parts = [["named", name, name not in defaults, part] for name, part in zip(names, parts)]
+        return [shape[0], *parts]
 
     def _of_dataclass(self, cls: type, attributes: Any) -> str:
         if id(attributes) not in self._names:
@@ -228,7 +239,7 @@ class _Writer:
     def _of_attribute(self, cls: type, attribute: Attribute) -> Declared:
         return {
             "name": attribute.name,
-            "type": self._of_shape(attribute.codec.shape),
+            **self._of_type(attribute.codec.shape),
             "is_required": attribute.is_required,
             "default": _default_of(cls, attribute),
         }

@@ -11,6 +11,7 @@ import copy
 import dataclasses
 import functools
 import inspect
+from collections import deque
 from typing import Any, Iterable
 
 _SCALARS = frozenset({str, int, float, bool, type(None)})
@@ -20,6 +21,11 @@ def without_constants(value: Any, cls: type) -> Any:
     """Returns `value`, in which copies have replaced the parts of the constants that `cls` can reach."""
     constants = _mutable_constants(cls)
     return _unshared(value, constants) if constants else value
+
+
+def without_constant_list(items: Any, cls: type) -> Any:
+    """Does the same for a list whose items cannot change."""
+    return items.copy() if id(items) in _mutable_constants(cls) else items
 
 
 def _unshared(value: Any, constants: dict[int, Any]) -> Any:
@@ -35,7 +41,7 @@ def _unshared(value: Any, constants: dict[int, Any]) -> Any:
     for key, part in _keyed_parts(value):
         if type(part) in _SCALARS or (own := _unshared(part, constants)) is part:
             continue
-        if isinstance(value, (list, dict)):
+        if isinstance(value, (list, deque, dict)):
             value[key] = own
         else:
             # The dataclass may be frozen.
@@ -52,10 +58,10 @@ def _mutable_constants(cls: type) -> dict[int, Any]:
         value = pending.pop()
         if isinstance(value, tuple):
             pending.extend(value)
-        elif id(value) not in found and (isinstance(value, (list, dict, set)) or _is_dataclass(value)):
+        elif id(value) not in found and (isinstance(value, (list, deque, dict, set)) or _is_dataclass(value)):
             found[id(value)] = value
             # Another thread may change a global variable, so its parts are taken from a copy.
-            parts = _keyed_parts(value.copy() if isinstance(value, (list, dict)) else value)
+            parts = _keyed_parts(value.copy() if isinstance(value, (list, deque, dict)) else value)
             pending.extend(part for _, part in parts)
     return found
 
@@ -81,8 +87,8 @@ def _values(names: Any) -> list[Any]:
 
 
 def _keyed_parts(value: Any) -> Iterable[tuple[Any, Any]]:
-    if isinstance(value, list):
-        return enumerate(value)
+    if isinstance(value, (list, deque)):
+        return enumerate(list(value))
     if isinstance(value, dict):
         return value.items()
     if _is_dataclass(value):

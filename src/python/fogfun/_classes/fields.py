@@ -8,7 +8,9 @@ the method has returned.
 from __future__ import annotations
 
 import marshal
+from collections import deque
 from datetime import timedelta
+from operator import is_
 from typing import Any, Literal, NamedTuple, Sequence, TypeVar, cast
 
 from statefun import ValueSpec, simple_type
@@ -18,13 +20,14 @@ from .._calls.errors import report_unused
 from .._codecs.codec import Codec, Mismatch, Missing, convert
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import Packer, unpack
-from .._codecs.stored import StoredCodecs
+from .._codecs.stored import FieldCodecs, with_maxlen
 from .._codecs.unused import UNUSED, UnusedAttributes
 from .._values.plain import state_tree_json
 from .._values.states import JSON_TYPE
 from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
-from .constants import without_constants
+from .constants import without_constant_list, without_constants
 from .declarations import to_timedelta
+from .known_items import LONG_BYTES, KnownItems, has_constant_items
 from .outputs import Entities, Output, bind
 
 T = TypeVar("T")
@@ -87,7 +90,7 @@ class FieldTypes(NamedTuple):
 
     @classmethod
     def of(cls, annotation: Any, names: dict[str, Any]) -> FieldTypes:
-        codecs = StoredCodecs(names)
+        codecs = FieldCodecs(names)
         return cls(codecs.of(annotation), OutsideCodecs(names).of(annotation), codecs.has_dataclass)
 
 
@@ -95,7 +98,11 @@ class StoredField:
     """The descriptor of one field. It shares its state with `context.storage`."""
 
     def __init__(self, namespace: str, attribute: str, types: FieldTypes, options: FieldOptions) -> None:
-        codec = self.codec = types.stored
+        codec = types.stored
+        self._maxlen = getattr(options.default, "maxlen", None) if codec.description == "a deque" else None
+        if self._maxlen is not None:
+            codec = with_maxlen(codec, self._maxlen)
+        self.codec = codec
         self._has_dataclass = types.has_dataclass
         self._attribute = attribute
         self._snapshot = f"{attribute} before"
@@ -109,6 +116,7 @@ class StoredField:
         packer = Packer(attribute, codec, plain, state_tree_json)
         self.pack = packer.pack
         self.is_json = packer.typename == JSON_TYPE
+        self._known = KnownItems(attribute, self.load, self.pack) if has_constant_items(codec) else None
         self._default = None if self.none_clears else self.pack(options.default)
         kind = simple_type(packer.typename, bytes, bytes)
         self.spec = ValueSpec(self._state, kind, expire_after_write=options.expires)
@@ -135,6 +143,11 @@ class StoredField:
         if instance is None:
             return self
         stored = instance.context.stored(self._state)
+        if self._known and stored and len(stored[CONTENT]) >= LONG_BYTES:
+            value = instance.__dict__[self._attribute] = self._known.load(instance, stored)
+            instance.__dict__[self._snapshot] = None
+            return value
+
         value = self._load_with_unused(instance, stored) if self._has_dataclass else self.load(stored)
         instance.__dict__[self._attribute] = value
         if self.is_json:
@@ -175,6 +188,8 @@ class StoredField:
         return value
 
     def _pack_with_unused(self, instance: Any, value: Any) -> ValueParts:
+        if self._known:
+            return self._known.pack(instance, value)
         unused = instance.__dict__.get(_UNUSED)
         if unused is None:
             return self.pack(value)
@@ -187,8 +202,13 @@ class StoredField:
             UNUSED.reset(outer)
 
     def assign(self, instance: Any, value: Any) -> None:
+        if self._maxlen is not None and isinstance(value, (list, deque)) and not getattr(value, "maxlen", None):
+            value = deque(value, self._maxlen)
+
         if value is None and self.none_clears:
             self.clear(instance)
+        elif self._known and type(value) in (list, deque):
+            return self._assign_items(self._known, instance, value)
         elif self._has_dataclass:
             self._store(instance, self._state, self._pack_with_unused(instance, value))
         else:
@@ -197,6 +217,11 @@ class StoredField:
             value = without_constants(value, type(instance))
             instance.__dict__[self._snapshot] = _snapshot(value)
         instance.__dict__[self._attribute] = value
+
+    def _assign_items(self, known: KnownItems, instance: Any, items: Any) -> None:
+        self._store(instance, self._state, known.pack(instance, items))
+        instance.__dict__[self._attribute] = without_constant_list(items, type(instance))
+        instance.__dict__[self._snapshot] = items.copy()
 
     def clear(self, instance: Any) -> None:
         self._store(instance, self._state, None)
@@ -212,7 +237,7 @@ class StoredField:
         if value is None:
             return
         snapshot = instance.__dict__[self._snapshot]
-        if snapshot and _snapshot(value) == snapshot:
+        if snapshot and _is_unchanged(value, snapshot):
             return
         packed = self._pack_with_unused(instance, value)
         before = self.stored(instance) or self._default
@@ -302,6 +327,13 @@ def _present(stored: ValueParts | None) -> ValueParts | None:
 
 def _content(stored: ValueParts | None) -> bytes | None:
     return stored[CONTENT] if stored else None
+
+
+def _is_unchanged(value: Any, snapshot: Any) -> bool:
+    """The snapshot of items that cannot change in place is a copy of their list."""
+    if type(snapshot) is bytes:
+        return _snapshot(value) == snapshot
+    return len(value) == len(snapshot) and all(map(is_, value, snapshot))
 
 
 def _snapshot(value: Any) -> bytes | None:

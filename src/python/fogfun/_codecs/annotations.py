@@ -8,15 +8,16 @@ import sys
 import types
 import typing
 from abc import ABC, abstractmethod
-from collections import abc
+from collections import abc, deque
 from typing import Any, Dict, Final, Literal, NamedTuple, TypeVar, Union, get_args, get_origin
 
 from .._values.plain import is_model
-from .codec import ANY, BASE64, Codec, Shape, choice, collection, fixed_tuple, mapping, optional
+from .codec import ANY, BASE64, Codec, Shape, choice, collection, fixed_tuple, mapping, optional, spelled
 from .hints import evaluate, own_annotations
 
 UNIONS = (Union, getattr(types, "UnionType", Union))
-_COLLECTIONS = {list: list, abc.Sequence: list, set: set, frozenset: frozenset, tuple: tuple}
+_COLLECTIONS = {list: list, abc.Sequence: list, set: set, frozenset: frozenset, tuple: tuple, deque: deque}
+_AS_BYTES = "declare `bytes`, store `array.tobytes()`, and read it with `numpy.frombuffer`"
 
 Bound = Dict[Any, Codec]
 """The codecs of type variables, and of `bytes` where a `Key` asks for base64."""
@@ -62,6 +63,7 @@ class Codecs(ABC):
         self._names = names
         # A dataclass or an alias may contain itself, so its codec is known here before its parts.
         self._named: dict[Any, Codec] = {}
+        self._open_rows: set[type] = set()
         self.has_dataclass = False
         self.has_model = False
 
@@ -101,6 +103,8 @@ class Codecs(ABC):
         if isinstance(kind, type) and dataclasses.is_dataclass(kind):
             variables = getattr(kind, "__parameters__", ())
             return self._of_dataclass(kind, self._bind(variables, arguments, bound))
+        if getattr(kind, "__bases__", ())[:1] == (tuple,) and own_annotations(kind):
+            return self._of_named_tuple(kind, self._bind(getattr(kind, "__parameters__", ()), arguments, bound))
         return self._of_class(hint)
 
     def _bind(self, variables: tuple[Any, ...], arguments: tuple[Any, ...], bound: Bound) -> Bound:
@@ -171,6 +175,18 @@ class Codecs(ABC):
             add_attribute(attributes, field.name, codec, is_required=field.init and not has_default)
         return self._named[name]
 
+    def _of_named_tuple(self, cls: Any, bound: Bound) -> Codec:
+        if cls in self._open_rows:
+            raise TypeError(f"the `NamedTuple` `{cls.__name__}` contains itself: use a dataclass")
+        self._open_rows.add(cls)
+        try:
+            return self._of_row(cls, [self.of_attribute(cls, name, bound) for name in cls._fields])
+        finally:
+            self._open_rows.remove(cls)
+
+    def _of_row(self, cls: Any, items: list[Codec]) -> Codec:
+        return fixed_tuple(items, cls)
+
     def of_attribute(self, cls: Any, name: str, bound: Bound) -> Codec:
         owner = next(base for base in cls.__mro__ if name in own_annotations(base))
         variables = {variable.__name__: variable for variable in getattr(owner, "__type_params__", ())}
@@ -184,6 +200,8 @@ class Codecs(ABC):
             return self._of_choice({it.value: it for it in members})._replace(shape=("enum", *meanings))
         if codec := self._of_scalar(cls):
             return codec
+        if cls is getattr(sys.modules.get("uuid"), "UUID", ...):
+            return spelled(cls, str, lambda plain: cls(str.strip(plain)), str)._replace(shape=("Uuid",))
         if is_model(cls):
             return self.of(ModelType(cls, (cls,)))
         if cls is type(None):
@@ -192,7 +210,8 @@ class Codecs(ABC):
                 " field, or begin the file with `from __future__ import annotations`"
             )
         name = getattr(cls, "__name__", cls)
-        raise TypeError(f"a `{name}` cannot be stored or sent: use a dataclass, a list or a dictionary")
+        remedy = _AS_BYTES if name in ("ndarray", "NDArray", "array") else "use a dataclass, a list or a dictionary"
+        raise TypeError(f"a `{name}` cannot be stored or sent: {remedy}")
 
     def _of_model(self, model: ModelType) -> Codec:
         name = model.classes[0].__name__
@@ -253,4 +272,6 @@ def _identity(named: Any, bound: Bound) -> tuple[Any, ...]:
 def _hashable(shape: Shape) -> Any:
     if shape[0] == "dataclass":
         return id(shape[2])
-    return shape if shape[0] in ("choice", "enum", "model") else (shape[0], *map(_hashable, shape[1:]))
+    if shape[0] in ("choice", "enum", "model"):
+        return shape
+    return (getattr(shape, "cls", shape[0]), *map(_hashable, shape[1:]))

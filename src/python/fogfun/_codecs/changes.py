@@ -25,6 +25,8 @@ class Changed(Mismatch):
 
 def find_change(before: Any, after: Any) -> str | None:
     """Returns the path of the first part that differs, such as `.rooms[0]`. That of the whole is empty."""
+    if hasattr(before, "_fields") and hasattr(after, "_fields") and type(before) is not type(after):
+        return ""
     if _comparable(before) == _comparable(after):
         return None
 

@@ -10,8 +10,10 @@ from __future__ import annotations
 import binascii
 import math
 import sys
+from collections import deque
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
+from functools import partial
 from typing import Any, Callable, Iterable, NamedTuple, Tuple
 
 from .._values.plain import to_builtin_scalar
@@ -24,6 +26,8 @@ Shape = Tuple[Any, ...]
 
 ANY: Shape = ("Any",)
 
+# Fewer tuples are converted faster one by one.
+_ROWS_MIN = 4
 _TRUTHS = {"true": True, "on": True, "1": True, "false": False, "off": False, "0": False}
 
 
@@ -74,6 +78,14 @@ class Codec(NamedTuple):
     """The types of the plain forms in a union."""
     key: str | None = None
     """The name that a `Key` in the annotation gives."""
+    rows: tuple[Convert, Convert] | None = None
+    """Loads and dumps many tuples by columns, which keeps the loops in C. Their errors name no place."""
+
+
+class RowShape(Tuple[Any, ...]):
+    """The shape of a `NamedTuple`. It equals that of a plain tuple, because both are stored by position."""
+
+    cls: Any
 
 
 def convert(function: Convert, value: Any, path: str) -> Any:
@@ -191,7 +203,7 @@ def optional(codec: Codec) -> Codec:
 
     load = or_none(codec.load)
     dump = or_none(codec.dump)
-    return codec._replace(shape=("optional", codec.shape), load=load, dump=dump, is_optional=True)
+    return codec._replace(shape=("optional", codec.shape), load=load, dump=dump, is_optional=True, rows=None)
 
 
 def union(options: list[Codec], load: Convert, dump: Convert) -> Codec:
@@ -248,12 +260,16 @@ def collection(kind: type, item: Codec) -> Codec:
     plain_items = _own_plain_forms(item)
     is_set = kind in (set, frozenset)
     load_item = _with_tuples if is_set and _is_untyped(item) else item.load
+    load_rows, dump_rows = item.rows or (None, None)
 
-    def each(function: Convert, items: Any) -> list[Any]:
-        if not isinstance(items, (list, tuple, set, frozenset)):
+    def each(function: Convert, of_rows: Convert | None, items: Any) -> list[Any]:
+        if not isinstance(items, (list, tuple, set, frozenset, deque)):
             raise Mismatch(description, items)
         if plain_items.issuperset(map(type, items)):
             return list(items)
+        if of_rows and len(items) >= _ROWS_MIN:
+            with suppress(Mismatch):
+                return list(of_rows(items))
         converted = []
         try:
             for value in items:
@@ -264,11 +280,11 @@ def collection(kind: type, item: Codec) -> Codec:
         return converted
 
     def dump(items: Any) -> list[Any]:
-        plain = each(item.dump, items)
+        plain = each(item.dump, dump_rows, items)
         return in_stable_order(plain) if is_set else plain
 
     shape = ("set" if is_set else "list", item.shape)
-    return Codec(description, shape, list, lambda plain: kind(each(load_item, plain)), dump)
+    return Codec(description, shape, list, lambda plain: kind(each(load_item, load_rows, plain)), dump)
 
 
 def in_stable_order(items: Iterable[Any]) -> list[Any]:
@@ -276,23 +292,39 @@ def in_stable_order(items: Iterable[Any]) -> list[Any]:
     return sorted(items, key=repr)
 
 
-def fixed_tuple(items: list[Codec]) -> Codec:
-    description = f"a tuple of {len(items)} values"
+def fixed_tuple(items: list[Codec], cls: Any = tuple) -> Codec:
+    """`cls` may be a `NamedTuple`, whose trailing defaults complete a shorter row."""
+    description = f"a tuple of {len(items)} values" if cls is tuple else f"a `{cls.__name__}`"
+    make = tuple if cls is tuple else partial(tuple.__new__, cls)
+    defaults = list(getattr(cls, "_field_defaults", {}).values())
+    loads = [item.load for item in items]
+    dumps = [item.dump for item in items]
 
     def each(functions: list[Convert], values: Any) -> list[Any]:
         if not isinstance(values, (list, tuple)) or len(values) != len(items):
             raise Mismatch(description, values)
         return [convert(functions[index], value, f"[{index}]") for index, value in enumerate(values)]
 
-    loads = [item.load for item in items]
-    dumps = [item.dump for item in items]
-    return Codec(
-        description,
-        ("tuple", *(item.shape for item in items)),
-        list,
-        lambda plain: tuple(each(loads, plain)),
-        lambda value: each(dumps, value),
-    )
+    def load(plain: Any) -> Any:
+        if defaults and type(plain) is list and 0 < (missing := len(items) - len(plain)) <= len(defaults):
+            plain = [*plain, *(dump(it) for dump, it in zip(dumps[-missing:], defaults[-missing:]))]
+        return make(each(loads, plain))
+
+    def by_columns(functions: list[Convert], make_row: Convert, rows: Any) -> Iterable[Any]:
+        if not {list, tuple, cls}.issuperset(map(type, rows)) or set(map(len, rows)) != {len(items)}:
+            raise Mismatch(description, rows)
+        columns = (
+            column if {item.exact}.issuperset(map(type, column)) else map(function, column)
+            for item, function, column in zip(items, functions, zip(*rows))
+        )
+        return map(make_row, zip(*columns))
+
+    shape: Shape = ("tuple", *(item.shape for item in items))
+    if cls is not tuple:
+        shape = RowShape(shape)
+        shape.cls = cls
+    rows = (partial(by_columns, loads, make), partial(by_columns, dumps, list))
+    return Codec(description, shape, list, load, partial(each, dumps), rows=rows)
 
 
 def mapping(key: Codec, item: Codec) -> Codec:

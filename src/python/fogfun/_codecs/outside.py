@@ -10,12 +10,13 @@ import dataclasses
 import enum
 import json
 import math
+from collections import deque
 from datetime import date, datetime, time, timedelta, timezone
 from functools import cached_property
 from typing import Any, Callable
 
 from .._values.plain import to_plain
-from .annotations import Attributes, Bound, Codecs, ModelType, is_decimal
+from .annotations import Attributes, Bound, Codecs, ModelType, add_attribute, is_decimal
 from .codec import (
     ANY,
     BASE64,
@@ -104,6 +105,19 @@ class OutsideCodecs(Codecs):
 
         return codec._replace(load=load)
 
+    def _of_row(self, cls: Any, items: list[Codec]) -> Codec:
+        """Also reads a JSON object by its names."""
+        codec = super()._of_row(cls, items)
+        attributes: Attributes = {}
+        for name, item in zip(cls._fields, items):
+            add_attribute(attributes, name, item, is_required=name not in cls._field_defaults)
+        keys = self.key_reader_type(cls.__name__, attributes)
+
+        def load(plain: Any) -> Any:
+            return cls(**keys.read(plain)) if isinstance(plain, dict) else codec.load(plain)
+
+        return codec._replace(load=load)
+
     def _respelled(self, codec: Codec, respell: Convert) -> Codec:
         """Gives a value that does not fit a second try in another spelling."""
 
@@ -166,7 +180,7 @@ class OutsideCodecs(Codecs):
             return value
         if isinstance(value, dict):
             return {self.dump_any(key): self.dump_any(item) for key, item in value.items()}
-        if isinstance(value, (list, tuple)):
+        if isinstance(value, (list, tuple, deque)):
             return list(map(self.dump_any, value))
         if isinstance(value, (set, frozenset)):
             return in_stable_order(map(self.dump_any, value))

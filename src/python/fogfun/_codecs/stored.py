@@ -7,6 +7,7 @@ The exceptions are in a value that has no annotation of its own: there a tuple r
 from __future__ import annotations
 
 import dataclasses
+from collections import deque
 from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from typing import Any, Callable
@@ -52,6 +53,35 @@ class StoredCodecs(Codecs):
         return Codec(
             f"a `{cls.__name__}`", ("dataclass", cls, attributes), dict, structure.load, structure.dump
         )
+
+
+class FieldCodecs(StoredCodecs):
+    """JSON does not hold the `maxlen` of a deque, which would then grow without a bound."""
+
+    def _of_collection(self, kind: type, item: Codec) -> Codec:
+        codec = super()._of_collection(kind, item)
+
+        def dump(items: Any) -> Any:
+            if getattr(items, "maxlen", None) is not None:
+                raise Mismatch("a deque without `maxlen`", items, "only a field's own default can set that")
+            return codec.dump(items)
+
+        return codec._replace(dump=dump) if kind is deque else codec
+
+
+def with_maxlen(codec: Codec, maxlen: int) -> Codec:
+    """Bounds the deque of a field. A longer stored one keeps its newest items."""
+
+    def load(plain: Any) -> Any:
+        items = codec.load(plain)
+        return items if items is None else deque(items, maxlen)
+
+    def dump(items: Any) -> Any:
+        if getattr(items, "maxlen", None) not in (None, maxlen):
+            raise Mismatch(f"a deque with `maxlen={maxlen}`", items, "only the field's default sets `maxlen`")
+        return codec.dump(list(items) if isinstance(items, deque) else items)
+
+    return codec._replace(load=load, dump=dump)
 
 
 def _dump_any(value: Any) -> Any:

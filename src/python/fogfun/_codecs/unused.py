@@ -7,6 +7,7 @@ state with their object, or with a new object that has taken its place, as after
 from __future__ import annotations
 
 import dataclasses
+from collections import deque
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Iterable, Iterator, Tuple
@@ -87,7 +88,7 @@ def _objects(value: Any, path: _Path) -> Iterator[tuple[_Path, Any]]:
         parts = [(field.name, getattr(value, field.name, None)) for field in dataclasses.fields(value)]
     elif isinstance(value, dict):
         parts = list(value.items())
-    elif isinstance(value, (list, tuple)):
+    elif isinstance(value, (list, tuple, deque)):
         parts = [(f"{index}/{len(value)}", item) for index, item in enumerate(value)]
     else:
         return

@@ -14,7 +14,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import json
-from collections import abc
+from collections import abc, deque
 from functools import cached_property, lru_cache
 from inspect import Parameter
 from typing import Any, Dict, Union, get_args, get_origin
@@ -151,7 +151,7 @@ def _contains_model(value: Any) -> bool:
         return any(_contains_model(getattr(value, field.name)) for field in dataclasses.fields(value))
     if isinstance(value, abc.Mapping):
         return any(map(_contains_model, value.values()))
-    if isinstance(value, (list, tuple, set, frozenset)):
+    if isinstance(value, (list, tuple, set, frozenset, deque)):
         return any(map(_contains_model, value))
     return is_model(type(value))
 

@@ -11,6 +11,7 @@ import datetime
 import enum
 import math
 import sys
+from collections import deque
 from typing import Any
 
 from .json import json_writer, read_json, tree_writer
@@ -31,7 +32,9 @@ def to_plain(value: Any) -> Any:
         return float(value)
     if _is_dataclass(value):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    if _is_of(value, "numpy", "datetime64"):
+    if isinstance(value, deque):
+        return list(value)
+    if _is_of(value, "numpy", "datetime64") or _is_of(value, "uuid", "UUID"):
         return str(value)
     if _is_of(value, "numpy", "ndarray"):
         return list(value) if value.ndim else to_plain(value[()])
@@ -107,6 +110,8 @@ def _no_json(value: Any) -> TypeError:
         remedy = "write `value.total_seconds()`"
     elif isinstance(value, (set, frozenset)):
         remedy = "write `sorted(value)`"
+    elif isinstance(value, deque):
+        remedy = "write `list(value)`, or annotate it as a `deque`"
     elif isinstance(value, (bytes, bytearray)):
         remedy = "write `value.decode()` or `value.hex()`"
     else:

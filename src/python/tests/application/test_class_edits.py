@@ -169,6 +169,10 @@ class Applications(unittest.TestCase):
         result = python(ROOT / "examples/billing", "-m", "unittest")
         self.assertRegex(result.stderr, r"Ran 4 tests.*\s+OK")
 
+    def test_the_plant_example_passes_its_tests(self) -> None:
+        result = python(ROOT / "examples/plant", "-m", "unittest")
+        self.assertRegex(result.stderr, r"Ran 3 tests.*\s+OK")
+
     def test_the_water_example_passes_its_tests(self) -> None:
         with mock.patch.dict(os.environ, METERS=str(quick_or_thorough(15, 200))):
             result = python(ROOT / "examples/water", "-m", "unittest")
