@@ -28,6 +28,8 @@ struct BufferedChange {
     value_start: usize,
     value_end: usize,
     is_delete: bool,
+    /// Whether it replaces an earlier change of its key.
+    is_replacement: bool,
 }
 
 impl FrameBuilder {
@@ -44,6 +46,7 @@ impl FrameBuilder {
             value_start,
             value_end: self.arena.len(),
             is_delete: false,
+            is_replacement: false,
         });
     }
 
@@ -59,7 +62,19 @@ impl FrameBuilder {
             value_start: end,
             value_end: end,
             is_delete: true,
+            is_replacement: false,
         });
+    }
+
+    /// Puts or deletes `key`, in place of any change that the frame already has for it.
+    pub fn replace(&mut self, key: &Key<'_>, value: Option<&[u8]>) {
+        match value {
+            Some(value) => self.put(key, |out| out.extend_from_slice(value)),
+            None => self.delete(key),
+        }
+        if let Some(record) = self.records.last_mut() {
+            record.is_replacement = true;
+        }
     }
 
     pub fn byte_count(&self) -> usize {
@@ -73,17 +88,20 @@ impl FrameBuilder {
     }
 
     /// Appends the puts and deletes, in one section per key group, to `out` in key order, and empties the
-    /// builder, which keeps some of its capacity. Panics if a key was written twice.
+    /// builder, which keeps some of its capacity. Panics if a key was written twice without `replace`.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         let Self { arena, records } = self;
+        let key_of = |record: &BufferedChange| &arena[record.key_start..record.value_start];
         records.sort_unstable_by(|a, b| {
             let by_head = a.head.cmp(&b.head);
-            by_head.then_with(|| arena[a.key_start..a.value_start].cmp(&arena[b.key_start..b.value_start]))
+            by_head.then_with(|| key_of(a).cmp(key_of(b)).then(b.key_start.cmp(&a.key_start)))
         });
+        records.dedup_by(|earlier, later| later.is_replacement && key_of(earlier) == key_of(later));
+
         let mut section: Option<(KeyGroup, usize)> = None;
         let mut previous: Option<&[u8]> = None;
         for record in records.iter() {
-            let key = &arena[record.key_start..record.value_start];
+            let key = key_of(record);
             assert!(previous != Some(key), "one key twice in a frame: {:?}", Key::decode(key));
             previous = Some(key);
             let Some(group) = group_of(key) else { unreachable!("Key::encode writes a group") };

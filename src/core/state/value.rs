@@ -151,7 +151,8 @@ pub fn decode_timer_tag(bytes: &[u8]) -> Option<TimerCancellationTag> {
     Some(NonZeroU64::new(tag).map_or(TimerCancellationTag::Cancelled, TimerCancellationTag::Token))
 }
 
-/// Decodes a mailbox message only if it overtakes, as a closed window does. Recovery calls this for every message.
+/// Decodes a mailbox message only if it overtakes, as a closed window does. Recovery calls this for every
+/// message.
 pub fn decode_closed_window(bytes: &[u8]) -> Option<Envelope> {
     let mut decoder = minicbor::Decoder::new(bytes);
     decoder.array().ok()?;

@@ -17,7 +17,8 @@ TREES = {
     ".".join(path.relative_to(PACKAGE).with_suffix("").parts): ast.parse(path.read_text(encoding="utf-8"))
     for path in PACKAGE.rglob("*.py")
 }
-OF_PYTHON = {"_asdict", "_replace", "_getframe", "_current_frames", "_exit", "_run_exitfuncs"}
+OF_NAMED_TUPLE = {"_asdict", "_replace", "_fields", "_field_defaults"}
+OF_PYTHON = OF_NAMED_TUPLE | {"_getframe", "_current_frames", "_exit", "_run_exitfuncs"}
 OF_SDK = {("_serving.batch", "_functions")}
 
 

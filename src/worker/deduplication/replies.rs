@@ -80,10 +80,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let entry = self.admit_entry(now, client, &reply);
 
             if is_late && let Some((_, frame)) = self.epochs.late_frame(KeyGroup::from_id(client)) {
-                match &entry {
-                    Some(entry) => frame.put(&key_of(client), |out| out.extend_from_slice(entry)),
-                    None => frame.delete(&key_of(client)),
-                }
+                frame.replace(&key_of(client), entry.as_deref());
             }
             self.write_remembered(now, key_of(client).to_vec(), entry);
         }
@@ -144,8 +141,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         fits.then_some(entry)
     }
 
-    /// This worker's part of a 64th of the base. As waiting results do, replies leave as much of the disk free
-    /// as they take.
+    /// This worker's part of a 64th of the base. As waiting results do, replies leave as much of the disk
+    /// free as they take.
     fn replies_bytes_max(&self, stored: u64) -> u64 {
         let of_base = self.config.limits.backlog_bytes_max / 16 / self.config.placement.worker_count() as u64;
         of_base.min(self.account.disk_free_bytes().map_or(u64::MAX, |free| stored.midpoint(free as u64)))

@@ -170,6 +170,7 @@ fn a_result_carries_its_time_left_to_the_broker_unless_it_is_retained() {
         let mut bench = site_of(&MODULE.replace("topic: t,", &format!("topic: t, retain: {retain},")));
         publish(&mut bench, 1);
         wait(&mut bench, 10 * MINUTE);
+        bench.restart(1);
         bench.sockets.clear();
         connect(&mut bench);
         bench.live();

@@ -86,7 +86,7 @@ class Recipes(unittest.TestCase):
     def test_a_session_is_removed_after_its_last_continuation(self) -> None:
         records: Records = [(0, "cart/a/add", "tea")] * 120
         for run in (live, backlog):
-            harness = harness_of("questions.md", "Remove an object that asks")
+            harness = harness_of("questions.md", "End a session")
             published = run(harness, [*records, (0, "cart/a/end", "now")], 1)
             self.assertEqual(published, [("cart/a/bill", 120 * 990)])
             self.assertEqual(harness.state("shop/cart", "a", "cents"), 0)
