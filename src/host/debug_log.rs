@@ -1,4 +1,4 @@
-//! The lines of `FOGFUN_LOG=debug` that explain a delay. docs/internals/protocols/tools.md lists them.
+//! The lines of `FOGFUN_LOG=debug` that explain a delay. docs/reference/commands.md lists them.
 //!
 //! Many causes can recur with each record. So each kind of line has a [`ThrottledLine`], which writes it once
 //! in ten seconds, and again whenever its cause takes twice as long. No line has a payload, an id or a URL.
