@@ -270,6 +270,41 @@ fn where_there_are_users_only_they_come_in() {
 }
 
 #[test]
+fn a_watch_ends_when_its_user_is_deleted_and_that_of_another_user_goes_on() {
+    let visitors = Visitors::start(&ANY_PORT);
+    let passwd = |arguments: &[&str]| {
+        let output = visitors.node.command(&[&["passwd"], arguments].concat());
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let [mut ada, mut bob] = ["ada", "bob"].map(|name| {
+        let password = passwd(&[name, "--random"]);
+        let login = BASE64_STANDARD.encode(format!("{name}:{}", password.trim()));
+        let headers = ["host: localhost", &format!("authorization: Basic {login}")];
+        let mut stream = open(visitors.page, "GET", "/v1/watch?state=visitors/greeter/Ada", &headers, "");
+        assert!(head(&mut stream).starts_with("HTTP/1.1 200"), "{password}");
+        stream
+    });
+
+    passwd(&["ada", "--delete"]);
+    // A chunk of length 0 ends the body.
+    read_until(&mut ada, "\r\n0\r\n\r\n");
+    visitors.visit("Ada");
+    read_until(&mut bob, r#""name":"visits""#);
+}
+
+fn read_until(stream: &mut TcpStream, end: &str) {
+    let begin = Instant::now();
+    let mut received = Vec::new();
+    let mut byte = [0];
+    while !received.ends_with(end.as_bytes()) {
+        assert!(begin.elapsed() < WAIT_MAX, "{end:?} does not come");
+        stream.read_exact(&mut byte).unwrap();
+        received.push(byte[0]);
+    }
+}
+
+#[test]
 fn without_the_key_a_client_gets_only_the_files_of_the_page() {
     let visitors = Visitors::start(&ANY_PORT);
     visitors.visit("Ada");

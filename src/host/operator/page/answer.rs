@@ -116,7 +116,7 @@ async fn serve(
     let headers = request.headers();
     let value = match Route::read(request.method(), request.uri(), &body)? {
         Route::File(file) => return file_answer(file, headers),
-        Route::Watch(state) => return watch(shared, state),
+        Route::Watch(state) => return watch(shared, headers, state),
         Route::Now => shared.now().await?,
         Route::Me => me(login, &shared.token),
         Route::Boards => answers::boards(&shared.status().await?, &shared.board),
@@ -395,9 +395,10 @@ const TIMER_REQUESTS_MAX: usize = 50;
 
 fn watch(
     shared: &Rc<PageState>,
+    headers: &HeaderMap,
     state: Option<(String, String)>,
 ) -> Result<Response<ResponseBody>, ErrorResponse> {
-    let events = smol::stream::unfold(EventStream::new(shared, state)?, EventStream::next);
+    let events = smol::stream::unfold(EventStream::new(shared, headers.clone(), state)?, EventStream::next);
     let mut response = Response::new(ResponseBody::Chunks(events.boxed_local()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));

@@ -1,14 +1,14 @@
 //! Server-sent events: the overview and the state of one id, whenever either changes.
 //!
 //! The next event is made only after the socket has taken the last one. A slow client therefore skips updates
-//! and delays nothing.
+//! and delays nothing. The login is checked again before each event, so a stream ends with its user.
 
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_http::server::request::ErrorResponse;
-use hyper::StatusCode;
+use hyper::{HeaderMap, StatusCode};
 use serde_json::Value;
 use smol::Timer;
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,6 +23,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct EventStream {
     shared: Rc<PageState>,
+    /// The headers of the request, which contain the login.
+    headers: HeaderMap,
     /// The function type and id whose state this client watches, if any.
     state: Option<(String, String)>,
     /// Hashes of the last events sent: the overview and the id's state.
@@ -34,6 +36,7 @@ pub(super) struct EventStream {
 impl EventStream {
     pub(super) fn new(
         shared: &Rc<PageState>,
+        headers: HeaderMap,
         state: Option<(String, String)>,
     ) -> Result<Self, ErrorResponse> {
         if Rc::weak_count(&shared.watchers) >= WATCHERS_MAX {
@@ -41,15 +44,25 @@ impl EventStream {
             return Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text));
         }
         let slot = Rc::downgrade(&shared.watchers);
-        Ok(Self { shared: Rc::clone(shared), state, sent_hashes: [0; 2], sent_at: None, _slot: slot })
+        Ok(Self {
+            shared: Rc::clone(shared),
+            headers,
+            state,
+            sent_hashes: [0; 2],
+            sent_at: None,
+            _slot: slot,
+        })
     }
 
-    /// Waits for a change. Returns `None`, which ends the stream, if the node no longer answers.
+    /// Waits for a change. Returns `None`, which ends the stream, if the login is no longer valid or
+    /// the node no longer answers.
     pub(super) async fn next(mut self) -> Option<(Bytes, Self)> {
         loop {
             if self.sent_at.is_some() {
                 Timer::after(INTERVAL).await;
             }
+            self.shared.authenticator.authenticate(&self.headers, &self.shared.key).await.ok()?;
+
             let is_due = self.sent_at.is_none_or(|at| at.elapsed() >= SILENCE_MAX);
             let mut events = String::new();
             let now = self.shared.now().await.ok()?;
