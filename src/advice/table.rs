@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::ended;
-use fogfun_core::admin::objects::{Class, Field, Kind, ObjectRequest};
+use fogfun_core::admin::objects::{Class, ExpectedValue, Field, Kind, ObjectRequest};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::jiff::civil::DateTime;
@@ -123,7 +123,9 @@ impl<'a> RowReader<'a> {
 pub fn reset_of(field: &Field) -> ObjectRequest {
     let state = field.state.clone();
     match field.default_value() {
-        Some(default) => ObjectRequest::Correct { state, text: cell_of(&default).text, expected: None },
+        Some(default) => {
+            ObjectRequest::Correct { state, text: Some(cell_of(&default).text), expected: ExpectedValue::Any }
+        }
         None => ObjectRequest::Import { values: [(state, None)].into() },
     }
 }

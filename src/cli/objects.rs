@@ -6,7 +6,9 @@
 use std::path::Path;
 
 use fogfun_advice::table::{cell_of, direct_reset_of, naive_time, reset_of};
-use fogfun_core::admin::objects::{Class, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{
+    Class, CorrectedValues, ExpectedValue, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest,
+};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
@@ -69,30 +71,33 @@ pub(super) fn correct(
     field: &Field,
     text: &str,
 ) -> Result<Option<String>, Failure> {
-    let before = held(data, address, field)?;
-    let request =
-        ObjectRequest::Correct { state: field.state.clone(), text: text.to_owned(), expected: None };
+    let state = field.state.clone();
+    let request = ObjectRequest::Correct { state, text: Some(text.to_owned()), expected: ExpectedValue::Any };
     let answer = ask_object(data, address, request)?;
     if let Some(error) = answer.error {
         return Err(Failure::usage(error));
     }
     if answer.unanswered.is_some() {
-        warn_of_naive_time(field, before.as_ref(), text);
+        let stored = entry_of(data, address, field)?;
+        warn_of_naive_time(field, stored.as_ref().map(|entry| &entry.value), text);
         return Ok(answer.unanswered);
     }
 
-    let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
-    let after = held(data, address, field)?;
-    if let Some(after) = &after {
+    if let Some(CorrectedValues { before, after: Some(after) }) = &answer.corrected {
         warn_of_naive_time(field, before.as_ref(), &cell_of(after).text);
     }
 
-    let now = shown(after);
-    if answer.is_new {
-        print(&format!("set to {now}; {} is a new object", address.join("/")));
-    } else {
-        print(&format!("set to {now}; it was {}", shown(before.or_else(|| field.default_value()))));
-    }
+    let shown = |value: &Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
+    let set = match &answer.corrected {
+        Some(values) => format!("set to {}", shown(&values.after)),
+        None => "set".to_owned(),
+    };
+    let earlier = match &answer.corrected {
+        _ if answer.is_new => format!("{} is a new object", address.join("/")),
+        Some(values) => format!("it was {}", shown(&values.before)),
+        None => "the object has not reported the earlier value".to_owned(),
+    };
+    print(&format!("{set}; {earlier}"));
     if let Some(topic) = field.topic_of(address[1]) {
         print(&format!("published to {topic}"));
     }
@@ -131,10 +136,6 @@ pub(super) fn reset(data: &Path, address: [&str; 2], field: &Field) -> Result<Ex
     }
     print("deleted: 1");
     Ok(Exit::Done)
-}
-
-fn held(data: &Path, address: [&str; 2], field: &Field) -> Result<Option<AdminValue>, Failure> {
-    Ok(entry_of(data, address, field)?.map(|entry| entry.value))
 }
 
 fn entry_of(

@@ -7,8 +7,12 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest};
+use fogfun_core::admin::AdminValue;
+use fogfun_core::admin::objects::{
+    CorrectedValues, ExpectedValue, FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest,
+};
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::value::TypedValue;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{Address, Context};
 use serde_json::Value;
@@ -52,7 +56,7 @@ impl<'a> BuiltInCall<'a, '_> {
     fn run(&mut self, request: ObjectRequest) -> Result {
         match request {
             ObjectRequest::Correct { state, text, expected } => {
-                self.correct(&state, &text, expected.as_deref())?;
+                self.correct(&state, text.as_deref(), &expected)?;
                 self.announce_controls()
             }
             ObjectRequest::Import { values } => {
@@ -68,18 +72,35 @@ impl<'a> BuiltInCall<'a, '_> {
         }
     }
 
-    fn correct(&mut self, state: &str, text: &str, expected: Option<&str>) -> Result {
+    fn correct(&mut self, state: &str, text: Option<&str>, expected: &ExpectedValue) -> Result {
         let (index, field) = self.field(state)?;
-        if let Some(expected) = expected {
-            let stored = self.context.stored(&field.state, |stored| stored.value.clone())?;
-            let held = stored.or_else(|| field.default.clone()?.value);
-            if held.is_none_or(|held| BASE64_STANDARD.encode(held) != expected) {
-                self.answer.is_conflict = true;
-                return Err(format!("`{}` has changed since it was read", field.declared.name).into());
+        let before = self.held(field)?;
+        let is_expected = match expected {
+            ExpectedValue::Value(bytes) => {
+                before.as_ref().is_some_and(|held| BASE64_STANDARD.encode(held.bytes()) == *bytes)
             }
+            ExpectedValue::None => before.is_none(),
+            ExpectedValue::Any => true,
+        };
+        if !is_expected {
+            self.answer.is_conflict = true;
+            self.answer.corrected = reported(before.as_ref(), before.as_ref());
+            return Err(format!("`{}` has changed since it was read", field.declared.name).into());
         }
-        let json = self.assign(index, Some(text))?;
-        self.store(index, &json)
+
+        let json = self.assign(index, text)?;
+        self.store(index, &json)?;
+        let after = self.held(field)?;
+        self.answer.corrected = reported(before.as_ref(), after.as_ref());
+        Ok(())
+    }
+
+    /// Returns a field's stored value, or else its default.
+    fn held(&mut self, field: &StoredField) -> Result<Option<TypedValue>> {
+        let stored = self
+            .context
+            .stored(&field.state, |stored| TypedValue::new(stored.typename.clone(), stored.value.clone()))?;
+        Ok(stored.or_else(|| field.default.clone()))
     }
 
     fn import(&mut self, values: &FieldTexts) -> Result {
@@ -222,6 +243,14 @@ impl<'a> BuiltInCall<'a, '_> {
         self.context.store(&field.state, field.stored_form(self.object.slot(index), json)?)?;
         field.publish(self.context, json)
     }
+}
+
+/// Returns `None` if a value is too large for the answer.
+fn reported(before: Option<&TypedValue>, after: Option<&TypedValue>) -> Option<CorrectedValues> {
+    let fits = |value: &TypedValue| value.bytes().len() <= CorrectedValues::VALUE_BYTES_MAX;
+    let encode = |value: &TypedValue| AdminValue::new(&value.typename, value.bytes());
+    (before.is_none_or(fits) && after.is_none_or(fits))
+        .then(|| CorrectedValues { before: before.map(encode), after: after.map(encode) })
 }
 
 /// Compares two JSON texts by value, because equal hash maps may write their entries in different orders.

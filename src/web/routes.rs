@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use fogfun_core::admin::objects::OperatorCall;
+use fogfun_core::admin::objects::{ExpectedValue, OperatorCall};
 use fogfun_core::admin::{AdminRequest, AdminValue, CallQuery, ClientQuery, DeadLetterFilter, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
@@ -72,8 +72,8 @@ pub struct StateChange {
     /// `None` sets a field of a class to `None`.
     pub text: Option<String>,
     pub typename: Option<String>,
-    /// The value that the operator saw before editing.
-    pub was: Option<String>,
+    /// The text of the value that the operator saw before editing.
+    pub was: ExpectedValue,
 }
 
 impl Route {
@@ -237,7 +237,13 @@ impl StateChange {
         if !body.get("text").is_some_and(|new| new.is_string() || new.is_null()) {
             return Err(bad("the body needs the new value: {\"text\": \"42\"}".to_owned()));
         }
-        Ok(Self { text: text("text"), typename: text("type"), was: text("was") })
+        let was = match body.get("was") {
+            None => ExpectedValue::Any,
+            Some(Value::Null) => ExpectedValue::None,
+            Some(Value::String(text)) => ExpectedValue::Value(text.clone()),
+            Some(_) => return Err(bad("`was` must be a text, or null for `None`".to_owned())),
+        };
+        Ok(Self { text: text("text"), typename: text("type"), was })
     }
 }
 
@@ -435,6 +441,18 @@ mod tests {
             assert!(matches!(post(body), Err(400)), "{body}");
         }
         assert!(matches!(asked("GET", "/v1/messages/a/b/c", ""), Err(404)));
+    }
+
+    #[test]
+    fn only_a_change_without_was_overwrites_any_value() {
+        let was = |body| match asked("PUT", "/v1/state/a/b/c/d", body)? {
+            Route::SetState { change, .. } => Ok(change.was),
+            _ => panic!("{body}"),
+        };
+        assert_eq!(was(r#"{"text": "1"}"#), Ok(ExpectedValue::Any));
+        assert_eq!(was(r#"{"text": "1", "was": null}"#), Ok(ExpectedValue::None));
+        assert_eq!(was(r#"{"text": "1", "was": ""}"#), Ok(ExpectedValue::Value(String::new())));
+        assert_eq!(was(r#"{"text": "1", "was": 7}"#), Err(400_u16));
     }
 
     #[test]

@@ -6,7 +6,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::thread;
 
-use fogfun_core::admin::Status;
+use fogfun_core::admin::objects::{CorrectedValues, ExpectedValue, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, Status};
+use fogfun_core::value::Value as _;
+use fogfun_host::operator::admin;
 
 use super::classes::{Home, replace_by_app, wait_subscribed};
 use crate::support::effort::HANG;
@@ -85,6 +88,45 @@ pub(super) fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
 pub(super) fn wait_topic(subscriber: &Subscriber, topic: &str, payload: &str) {
     let has_it = || topics(subscriber).get(topic).is_some_and(|last| last == payload);
     wait_until(&format!("{topic} has {payload}"), WAIT_MAX, has_it);
+}
+
+/// Checks what a meter in either language reports about corrections, and which it refuses as conflicts.
+pub(super) fn check_reports_of_corrections(node: &Node) {
+    let correct = |state: &str, text: Option<&str>, expected| {
+        let request = ObjectRequest::Correct { state: state.into(), text: text.map(Into::into), expected };
+        let asks = vec![ObjectAsk { id: "new".to_owned(), request }];
+        let request = AdminRequest::Objects { function_type: "city/meter".to_owned(), asks };
+        let line = admin::ask(&node.data(), &request).unwrap().unwrap();
+        let Ok(AdminReply::Objects { mut answers }) = serde_json::from_str(&line) else { panic!("{line}") };
+        let answer = answers.remove(0);
+        assert_eq!((answer.error.is_some(), answer.unanswered), (answer.is_conflict, None), "{line}");
+        (answer.is_conflict, answer.corrected)
+    };
+    let values = |before, after| Some(CorrectedValues { before, after });
+    let litres = |number: i64| Some(AdminValue::new(i64::TYPENAME, &number.encode()));
+    let zero = || Some(AdminValue::new(f64::TYPENAME, b""));
+    let empty = || ExpectedValue::Value(String::new());
+
+    assert_eq!(correct("litres", Some("7"), ExpectedValue::Any), (false, values(litres(0), litres(7))));
+    assert_eq!(correct("mean", Some("0"), empty()), (true, values(None, None)));
+    assert_eq!(correct("mean", Some("0"), ExpectedValue::None), (false, values(None, zero())));
+    assert_eq!(correct("mean", Some("1"), ExpectedValue::None), (true, values(zero(), zero())));
+    assert_eq!(correct("mean", None, empty()), (false, values(zero(), None)));
+
+    let large = format!(r#"[{{"street": "{}"}}]"#, "x".repeat(CorrectedValues::VALUE_BYTES_MAX));
+    assert_eq!(correct("places", Some(&large), ExpectedValue::Any), (false, None));
+    expect(
+        node,
+        "state set city/meter new places []",
+        0,
+        "set; the object has not reported the earlier value",
+    );
+}
+
+#[test]
+fn an_object_reports_what_a_correction_has_replaced() {
+    let Some((_home, node)) = with_meter() else { return };
+    check_reports_of_corrections(&node);
 }
 
 #[test]

@@ -166,7 +166,7 @@ class Board {
         if (what === "state" && method === "PUT") {
             const [namespace, name, id, state] = rest;
             const { value } = this.one(`${namespace}/${name}`, id, state);
-            if (body.was != null && body.was !== value.text) throw refusal(409, "it has changed meanwhile", { now: value });
+            if ("was" in body && body.was !== value.text) throw refusal(409, "it has changed meanwhile", { now: value });
             let now;
             try {
                 now = value.json === undefined ? { ...value, text: body.text } : { ...value, text: body.text, json: JSON.parse(body.text) };

@@ -4,6 +4,7 @@
 
 const assert = require("assert/strict");
 const { execSync } = require("child_process");
+const fs = require("fs");
 const { estate, inspect, promise, until } = require("./estate");
 
 const holds = (field, text) => until(async () => await estate.stored(field) === text);
@@ -88,7 +89,7 @@ promise("a text is set to None, and each step is undone", async ({ page, open, s
     await button("Undo").click();
     await sees("Changed. Before: Ada");
     assert.equal(await estate.stored("van/driven/driver"), undefined);
-    await sees("reset driver");
+    await sees("set driver to None");
     await button("Undo").click();
     await holds("van/driven/driver", "Ada");
 
@@ -115,6 +116,71 @@ promise("the second Save overwrites a number that keeps changing", async ({ page
     await button("Save").click();
     await sees("Changed. Before: 3.5");
     assert.equal(await estate.stored("van/moving/latitude"), "0.5");
+});
+
+promise("Before and Undo include the readings that waited before the correction", async ({ page, open, sees, button }) => {
+    const waiting = async () => (await estate.read("state/estate/well/deep")).waiting_count;
+    estate.publish("well/deep", "1");
+    await holds("well/deep/litres", "1");
+    await open("ids/estate/well/deep");
+    await button("Edit litres").click();
+    await page.getByLabel("New value of litres").fill("5000");
+    estate.publish("well/deep", "1");
+    await holds("well/deep/litres", "2");
+    await button("Save").click();
+    await sees("save again to overwrite it");
+
+    fs.writeFileSync(estate.lock, "");
+    try {
+        estate.publish("well/deep", ...Array(8).fill("1"));
+        await until(async () => await waiting() === 8);
+        await button("Save").click();
+        await until(async () => await waiting() > 8);
+    } finally {
+        fs.rmSync(estate.lock);
+    }
+    await sees("Changed. Before: 10");
+    await button("Undo").click();
+    await holds("well/deep/litres", "10");
+});
+
+promise("a field that was None is not overwritten unseen, by Save or by Undo", async ({ page, open, sees, button }) => {
+    await createVan("shared");
+    await open("ids/estate/van/shared");
+    await button("Edit driver").click();
+    await page.getByLabel("New value of driver").fill("Ada");
+    estate.run(["state", "set", "estate/van", "shared", "driver", "Bob"]);
+    await button("Save").click();
+    await sees("save again to overwrite it");
+    assert.equal(await estate.stored("van/shared/driver"), "Bob");
+
+    await button("Set to None").click();
+    await sees("Changed. Before: Bob");
+    estate.run(["state", "set", "estate/van", "shared", "driver", "Eve"]);
+    await button("Undo").click();
+    await sees("the value has changed since you loaded it");
+    assert.equal(await estate.stored("van/shared/driver"), "Eve");
+});
+
+promise("a value that is too large to report has no Before and no Undo", async ({ page, open, sees, button }) => {
+    await createVan("wordy");
+    estate.run(["state", "set", "estate/van", "wordy", "depot", "x".repeat(70_000)]);
+    await open("ids/estate/van/wordy");
+    await button("Edit depot").click();
+    await page.getByLabel("New value of depot").fill("south");
+    await button("Save").click();
+    await sees("Changed.");
+    assert.equal(await page.getByText("Before:").count() + await button("Undo").count(), 0);
+});
+
+promise("the editor's current value follows the field, and the typed text stays", async ({ page, open, sees, button }) => {
+    await createVan("followed");
+    await open("ids/estate/van/followed");
+    await button("Edit latitude").click();
+    await page.getByLabel("New value of latitude").fill("0.5");
+    await createVan("followed", "2.5");
+    await sees("current value: 2.5");
+    assert.equal(await page.getByLabel("New value of latitude").inputValue(), "0.5");
 });
 
 promise("an object's view shows all digits of a number", async ({ page, open }) => {

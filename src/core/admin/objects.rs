@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use self::choices::Choice;
 pub use self::kind::Kind;
 use super::AdminValue;
+use crate::limits::VALUE_BYTES_DEFAULT;
 
 /// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
 /// field.
@@ -26,11 +27,12 @@ pub enum ObjectRequest {
     #[serde(rename = "fogfun.correct")]
     Correct {
         state: String,
-        text: String,
+        /// `None` sets the field to `None`.
+        text: Option<String>,
         /// The field's stored bytes as the operator last saw them, in base64. The request fails if they have
         /// changed.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        expected: Option<String>,
+        #[serde(default, skip_serializing_if = "ExpectedValue::is_any")]
+        expected: ExpectedValue,
     },
     /// Sets fields, and publishes those that change.
     #[serde(rename = "fogfun.import")]
@@ -51,6 +53,40 @@ pub enum ObjectRequest {
     #[serde(rename = "fogfun.call")]
     Call(OperatorCall),
 }
+
+/// What a state must hold for a change to apply. In JSON it is a text, `null`, or absent.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(untagged)]
+pub enum ExpectedValue {
+    Value(String),
+    /// The state has no value, and no default either.
+    None,
+    /// The change overwrites whatever the state holds.
+    #[default]
+    #[serde(skip)]
+    Any,
+}
+
+impl ExpectedValue {
+    pub fn is_any(&self) -> bool {
+        *self == Self::Any
+    }
+}
+
+/// A field's values before and after a correction, both read in the object's turn. A field that is not stored
+/// has its default, or else `None`.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct CorrectedValues {
+    pub before: Option<AdminValue>,
+    pub after: Option<AdminValue>,
+}
+
+impl CorrectedValues {
+    /// The largest value that an object reports. Two such values in base64 fit into its answer.
+    pub const VALUE_BYTES_MAX: usize = 64 * 1024;
+}
+
+const _: () = assert!(3 * CorrectedValues::VALUE_BYTES_MAX < VALUE_BYTES_DEFAULT);
 
 /// Runs a method as a question of another object does.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -86,6 +122,10 @@ pub struct ObjectAnswer {
     pub row: usize,
     /// Whether the request failed because the field no longer holds the `expected` value.
     pub is_conflict: bool,
+    /// What a correction has replaced, and by what. After a conflict, both are the field's value. It is
+    /// `None` if a value is too large, or if a program of an earlier version has answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub corrected: Option<CorrectedValues>,
     /// Whether the object had no state before.
     pub is_new: bool,
     /// The names of the object's states whose value an import changed.
@@ -263,6 +303,27 @@ impl Field {
         match self.topic_of(id) {
             Some(topic) => format!("the value was neither checked nor published to {topic}, because {why}"),
             None => format!("the value was not checked, because {why}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_expected_none_differs_from_empty_bytes_and_from_no_expectation() {
+        for (expected, kwargs) in [
+            (ExpectedValue::Any, json!({ "state": "a", "text": null })),
+            (ExpectedValue::None, json!({ "state": "a", "text": null, "expected": null })),
+            (ExpectedValue::Value(String::new()), json!({ "state": "a", "text": null, "expected": "" })),
+        ] {
+            let request = ObjectRequest::Correct { state: "a".to_owned(), text: None, expected };
+            let encoded = json!({ "method": "fogfun.correct", "kwargs": kwargs });
+            assert_eq!(json!(request), encoded);
+            assert_eq!(serde_json::from_value::<ObjectRequest>(encoded).unwrap(), request);
         }
     }
 }

@@ -13,7 +13,7 @@ pub fn call_text(bytes: &[u8]) -> Option<String> {
 fn text_of_built_in(call: &Value) -> Option<String> {
     let argument = |name: &str| call["kwargs"][name].as_str();
     Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {
-        "correct" => format!("set {} to {}", argument("state")?, argument("text")?),
+        "correct" => format!("set {} to {}", argument("state")?, argument("text").unwrap_or("None")),
         "import" => text_of_import(&call["kwargs"]["values"]),
         "check" => "check the rows of a table".to_owned(),
         "refresh" => "publish fields again".to_owned(),
@@ -28,7 +28,7 @@ fn text_of_built_in(call: &Value) -> Option<String> {
     })
 }
 
-/// A single field without a text is reset, as by the live page's *Set to None*.
+/// A single field without a text is reset, as by `state delete`.
 fn text_of_import(values: &Value) -> String {
     let mut fields = values.as_object().into_iter().flatten();
     match (fields.next(), fields.next()) {

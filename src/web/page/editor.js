@@ -4,7 +4,7 @@
 import { change, explain, get } from "./api.js";
 import * as lastChange from "./changes.js";
 import { find, h, singleClick } from "./dom.js";
-import { choiceOf, plainOf } from "./values.js";
+import { choiceOf, inFull, plainOf } from "./values.js";
 import { say } from "./words.js";
 
 /** Selects the control of the editor. The form of a test message has such controls too. */
@@ -15,9 +15,9 @@ const BOOLS = [{ label: "no", value: false, text: "false" }, { label: "yes", val
 const TEXT_SHOWN_MAX = 400;
 
 /**
- * The open editor: `{ path, state, was, wrong, isSaving, overwrites, choices, chosen }`. `was` is the stored
- * value, `wrong` an error message, and `chosen` an index into `choices`, if the state has any. `overwrites`
- * is set once the user has been told that the value changes meanwhile.
+ * The open editor: `{ path, state, was, wrong, isSaving, overwrites, choices, chosen }`. `was` is the value
+ * with which it opened, `wrong` an error message, and `chosen` an index into `choices`, if the state has any.
+ * `overwrites` is set once the user has been told that the value changes meanwhile.
  */
 let editing = null;
 /** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
@@ -48,7 +48,8 @@ async function open(path, state, page) {
     redraw(path, page);
 }
 
-export function show(label, page) {
+/** `current` is the value in the last answer of the node. */
+export function show(label, current, page) {
     const { path, state, was, wrong, choices } = editing;
     const close = () => {
         editing = null;
@@ -61,7 +62,7 @@ export function show(label, page) {
     const control = { "aria-label": `New value of ${label}`, "aria-describedby": "wrong" };
     return h("div.state", { key: `${path} edited` },
         h("span.soft", label),
-        h("span.small.soft", "current value: ", h("code", short(was))),
+        h("span.small.soft", "current value: ", h("code", short(current && inFull(current)))),
         h("form", { onsubmit },
             choices
                 ? choiceField(control)
@@ -95,12 +96,12 @@ async function submit(text, page) {
     if (edit.isSaving) return;
     edit.isSaving = true;
     try {
-        await save(edit, text, edit.overwrites ? null : edit.was, page);
+        await save(edit, text, edit.overwrites ? undefined : edit.was, page);
         if (editing === edit) editing = null;
     } catch (error) {
         edit.wrong = explainChange(error);
         if (error.status === 409) {
-            edit.was = error.answer.now?.text ?? null;
+            await page.ask();
             edit.overwrites = true;
             edit.wrong = "The value changed while you were editing. Check the current value above, then save again to overwrite it.";
         }
@@ -118,15 +119,16 @@ async function undo(edit, before, now, page) {
     redraw(edit.path, page);
 }
 
-/** Sets the state, unless it no longer has the value `expected`. With null, it overwrites any value. */
+/** Sets the state, unless it no longer has the value `expected`. Without that, it overwrites any value. */
 async function save(edit, text, expected, page) {
     const { path, state } = edit;
     const { was, now, warning } = await change("PUT", path, { text, was: expected });
     const said = warning ? `Changed, but ${warning}.` : "Changed.";
-    // A field that was not stored had its default.
-    const before = (was ?? state.default)?.text ?? null;
-    const canUndo = before != null || state.allows_none;
-    outcome = canUndo ? { path, said: `${said} Before:`, before, undo: () => undo(edit, before, now?.text, page) } : { path, said };
+    // The answer lacks `was` if the node does not know the earlier value. A binary value has no text.
+    const before = was === null ? null : was?.text;
+    const canUndo = before === null ? state.allows_none : before !== undefined;
+    const undoEdit = () => undo(edit, before, now?.text ?? null, page);
+    outcome = canUndo ? { path, said: `${said} Before:`, before, undo: undoEdit } : { path, said };
     lastChange.close();
     await page.ask();
 }

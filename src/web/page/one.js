@@ -104,7 +104,7 @@ const waitingRow = ({ from, value }) => h("p.state", h("code", inFull(value)), "
 function stateRow(state, page) {
     const { name, label = name, value, unit, expires_ms: expires, entries } = state;
     const path = `${known.path}/${encodeURIComponent(name)}`;
-    if (editor.isOpen(path)) return editor.show(label, page);
+    if (editor.isOpen(path)) return editor.show(label, value, page);
     return h("div.state", { key: path },
         h("span.soft", lastChange.button(state, page)),
         h("div.pairs",

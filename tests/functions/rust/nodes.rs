@@ -11,7 +11,9 @@ use std::{fs, thread};
 
 use super::assert_says;
 use crate::functions::classes::{Home, wait_subscribed};
-use crate::functions::objects::{check_tables_of_spreadsheets, expect, import_of, run, topics, wait_topic};
+use crate::functions::objects::{
+    check_reports_of_corrections, check_tables_of_spreadsheets, expect, import_of, run, topics, wait_topic,
+};
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -70,6 +72,14 @@ impl WebService {
         };
         stream.write_all(&http::response(status, "text/plain", text.as_bytes())).ok()
     }
+}
+
+#[test]
+fn an_object_in_rust_reports_what_a_correction_has_replaced() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[]);
+    check_reports_of_corrections(&node);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from dataclasses import dataclass
@@ -60,6 +61,16 @@ class Van(Function, app=app):
     @on("van/{id}")
     def moved(self, latitude: float) -> None:
         self.latitude = latitude
+
+
+class Well(Function, app=app):
+    litres: int = 0
+
+    @on("well/{id}")
+    async def pumped(self, litres: int) -> None:
+        while Path(os.environ["LOCK"]).exists():
+            await asyncio.sleep(0.05)
+        self.litres += litres
 
 
 class Gate(Function, app=app):

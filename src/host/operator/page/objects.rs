@@ -5,7 +5,8 @@
 use fogfun_advice::table::{direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{
-    Declarations, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
+    CorrectedValues, Declarations, ExpectedValue, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest,
+    OperatorCall,
 };
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
 use fogfun_http::server::request::ErrorResponse;
@@ -39,33 +40,43 @@ impl PageState {
             return Err(bad(format!("`{}` is not a field that allows `None`", place.name)));
         }
 
+        let is_expected = |value: Option<&AdminValue>| match &change.was {
+            ExpectedValue::Value(text) => value.and_then(text_of).as_ref() == Some(text),
+            // A field with another default stores its `None` as JSON.
+            ExpectedValue::None => {
+                value.is_none_or(|value| allows_none && shown(value).get("json") == Some(&Value::Null))
+            }
+            ExpectedValue::Any => true,
+        };
         let stored = self.stored(place).await?;
-        let held = stored.clone().or_else(|| field.and_then(Field::default_value));
-        if change.was.is_some() && change.was != held.as_ref().and_then(text_of) {
-            return Ok(conflict(held.as_ref()));
+        let value = held(stored.as_ref(), field);
+        if !is_expected(value.as_ref()) {
+            return Ok(conflict(value.as_ref()));
         }
-        let Some(field) = field else { return self.set_directly(place, change, stored).await };
+        let Some(field) = field else { return self.set_directly(place, None, change, stored).await };
 
         // Have the object check the old value too, because it may have changed since it was read above.
-        let expected = if change.was.is_some() { held.map(|value| value.bytes) } else { None };
-        let state = place.name.clone();
-        let request = match change.text.clone() {
-            Some(text) => ObjectRequest::Correct { state, text, expected },
-            // No text stands for `None` in a field that takes any text.
-            None => ObjectRequest::Import { values: [(state, None)].into() },
+        let expected = match value {
+            _ if change.was.is_any() => ExpectedValue::Any,
+            Some(value) => ExpectedValue::Value(value.bytes),
+            None => ExpectedValue::None,
         };
+        let request =
+            ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
         let answer = self.ask_object(&place.function_type, &place.id, request).await?;
-        if let Some(why) = answer.unanswered {
-            let (status, mut body) = self.set_field_directly(place, field, change, stored).await?;
+        let Some(why) = answer.unanswered else { return corrected(answer) };
+
+        // The object may have handled other messages while the request waited.
+        let stored = self.stored(place).await?;
+        let value = held(stored.as_ref(), Some(field));
+        if !is_expected(value.as_ref()) {
+            return Ok(conflict(value.as_ref()));
+        }
+        let (status, mut body) = self.set_field_directly(place, field, change, stored).await?;
+        if status.is_success() {
             body["warning"] = field.unchecked(&place.id, &why).into();
-            return Ok((status, body));
         }
-        let now = self.stored(place).await?.or_else(|| field.default_value());
-        match answer.error {
-            Some(_) if answer.is_conflict => Ok(conflict(now.as_ref())),
-            Some(error) => Err(bad(error)),
-            None => Ok(changed(stored.as_ref(), now.as_ref())),
-        }
+        Ok((status, body))
     }
 
     async fn set_field_directly(
@@ -81,7 +92,8 @@ impl PageState {
         if is_none && field.default.is_none() {
             return match self.ask(place.delete()).await? {
                 AdminReply::Error { text } => Err(bad(text)),
-                _ => Ok(changed(stored.as_ref(), None)),
+                // A deletion does not report what it has removed.
+                _ => Ok((StatusCode::OK, json!({ "now": null }))),
             };
         }
 
@@ -89,12 +101,13 @@ impl PageState {
             field.check_text(text).map_err(bad)?;
         }
         let change = StateChange { typename: Some(field.typename.clone()), ..change };
-        self.set_directly(place, change, stored).await
+        self.set_directly(place, Some(field), change, stored).await
     }
 
     async fn set_directly(
         &self,
         place: &StateAddress,
+        field: Option<&Field>,
         change: StateChange,
         stored: Option<AdminValue>,
     ) -> Result<Answer, ErrorResponse> {
@@ -112,16 +125,17 @@ impl PageState {
             id: place.id.clone(),
             name: place.name.clone(),
             value: value.clone(),
-            expected: if change.was.is_some() { stored.clone() } else { None },
+            expected: if change.was.is_any() { None } else { stored.clone() },
         };
         match self.ask(request).await? {
             AdminReply::State { entries, .. } => {
-                Ok(changed(entries.first().map(|it| &it.value), Some(&value)))
+                let before = held(entries.first().map(|entry| &entry.value), field);
+                Ok(changed(&CorrectedValues { before, after: Some(value) }))
             }
             AdminReply::Error { text } => {
                 let now = self.stored(place).await?;
-                if change.was.is_some() && now != stored {
-                    Ok(conflict(now.as_ref()))
+                if !change.was.is_any() && now != stored {
+                    Ok(conflict(held(now.as_ref(), field).as_ref()))
                 } else {
                     Err(bad(text))
                 }
@@ -228,14 +242,31 @@ pub(super) fn entries(reply: AdminReply) -> Result<Vec<StateEntry>, ErrorRespons
     }
 }
 
-fn changed(was: Option<&AdminValue>, now: Option<&AdminValue>) -> Answer {
-    (StatusCode::OK, json!({ "was": was.map(shown), "now": now.map(shown) }))
+/// Returns a state's value: the stored one, or else the default of its field.
+fn held(stored: Option<&AdminValue>, field: Option<&Field>) -> Option<AdminValue> {
+    stored.cloned().or_else(|| field?.default_value())
+}
+
+/// Converts an object's answer to a correction. The response has only the values that the object reports.
+fn corrected(answer: ObjectAnswer) -> Result<Answer, ErrorResponse> {
+    match (answer.error, answer.corrected) {
+        (None, Some(values)) => Ok(changed(&values)),
+        (None, None) => Ok((StatusCode::OK, json!({}))),
+        (Some(error), _) if !answer.is_conflict => Err(bad(error)),
+        (Some(_), Some(values)) => Ok(conflict(values.after.as_ref())),
+        (Some(_), None) => Err(ErrorResponse::new(StatusCode::CONFLICT, CONFLICT)),
+    }
+}
+
+fn changed(CorrectedValues { before, after }: &CorrectedValues) -> Answer {
+    (StatusCode::OK, json!({ "was": before.as_ref().map(shown), "now": after.as_ref().map(shown) }))
 }
 
 fn conflict(now: Option<&AdminValue>) -> Answer {
-    let text = "the value has changed since you loaded it: check the new value and try again";
-    (StatusCode::CONFLICT, json!({ "error": text, "now": now.map(shown) }))
+    (StatusCode::CONFLICT, json!({ "error": CONFLICT, "now": now.map(shown) }))
 }
+
+const CONFLICT: &str = "the value has changed since you loaded it: check the new value and try again";
 
 fn bad(text: String) -> ErrorResponse {
     ErrorResponse::new(StatusCode::BAD_REQUEST, text)

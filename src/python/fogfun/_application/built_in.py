@@ -18,12 +18,16 @@ from .._classes.members import Members
 from .._classes.operator_texts import assign_text, check_text
 from .._classes.outputs import Egress
 from .._questions.answers import operator_of, send_to_operator
-from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
+from .._values.typed import CONTENT, HAS_VALUE, TYPENAME, LazyEgressMessage, Value, ValueParts
 
 OPERATOR = "operator"
 """The header of a built-in message, which only the node writes. Its value is the ticket."""
 
 _CLEAR_TOPIC = Value("fogfun.types/forget", False, b"")
+# The default of `expected`, for which `None` means that the field must be `None`.
+_ANY_VALUE: Any = object()
+# Two values of this size fit into the answer in base64.
+_REPORTED_BYTES_MAX = 64 * 1024
 
 
 def exists(context: CallContext) -> bool:
@@ -86,15 +90,22 @@ class BuiltInCall:
             self._answer["error"] = str(error)
         send_to_operator(self._context, self._operator, self._answer)
 
-    def _correct(self, state: str, text: str, expected: str | None = None) -> None:
+    def _correct(self, state: str, text: str | None, expected: str | None = _ANY_VALUE) -> None:
         field = self._field(state)
-        held = field.stored(self._instance) or field.default
-        if expected is not None and (held is None or held[CONTENT] != binascii.a2b_base64(expected)):
+        before = field.stored(self._instance) or field.default
+        if expected not in (_ANY_VALUE, _base64(before)):
             self._answer["is_conflict"] = True
+            self._report(before, before)
             raise ValueError(f"`{field.attribute}` has changed since it was read")
-        assign_text(field, self._instance, text, held)
+
+        assign_text(field, self._instance, text, before)
         if field.output:
             field.publish_change(self._instance, even_if_equal=True)
+        self._report(before, field.stored(self._instance) or field.default)
+
+    def _report(self, before: ValueParts | None, after: ValueParts | None) -> None:
+        if all(len(value[CONTENT]) <= _REPORTED_BYTES_MAX for value in (before, after) if value):
+            self._answer["corrected"] = {"before": _reported(before), "after": _reported(after)}
 
     def _import(self, values: dict[str, str | None]) -> None:
         self._answer["changed"] = []
@@ -146,3 +157,11 @@ class BuiltInCall:
 
 def _content(value: ValueParts | None) -> bytes | None:
     return value[CONTENT] if value else None
+
+
+def _base64(value: ValueParts | None) -> str | None:
+    return binascii.b2a_base64(value[CONTENT], newline=False).decode() if value else None
+
+
+def _reported(value: ValueParts | None) -> dict[str, Any] | None:
+    return {"typename": value[TYPENAME], "bytes": _base64(value)} if value else None

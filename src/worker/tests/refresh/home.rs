@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::admin::objects::{Class, Declarations, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{
+    Class, Declarations, ExpectedValue, ObjectAnswer, ObjectAsk, ObjectRequest,
+};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::{Application, Module, REVIEW_MARK};
@@ -162,8 +164,11 @@ impl Home {
     }
 
     pub(super) fn correct(&mut self, id: &str, state: &str, text: &str) {
-        let request =
-            ObjectRequest::Correct { state: state.to_owned(), text: text.to_owned(), expected: None };
+        let request = ObjectRequest::Correct {
+            state: state.to_owned(),
+            text: Some(text.to_owned()),
+            expected: ExpectedValue::Any,
+        };
         self.ask_object(id, request);
     }
 
