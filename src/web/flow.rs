@@ -288,7 +288,8 @@ fn session_problem(status: &Status, name: &str) -> Option<String> {
 }
 
 fn dead_letters(status: &Status, of: &str) -> Option<String> {
-    let letters: u64 = status.dead_letters().filter(|group| group.of == of).map(|group| group.letters).sum();
+    let groups = status.dead_letters().filter(|group| group.of == of && !group.is_quiet());
+    let letters: u64 = groups.map(|group| group.letters).sum();
     (letters > 0).then(|| count(letters, "dead letter"))
 }
 
@@ -364,6 +365,15 @@ spec: {id: a/out, address: listener, topic: 'out/{caller.id}', format: number}
             let command = first_message(&Application::link(module, specification).unwrap()).unwrap();
             assert!(command.ends_with(&format!("-t in/kitchen -m {payload}")), "{command}");
         }
+    }
+
+    #[test]
+    fn skipped_records_are_not_counted_as_dead_letters() {
+        let group = |of, kind, letters| json!({ "of": of, "kind": kind, "letters": letters });
+        let groups = [group("a/f", "skipped", 5), group("a/f", "", 1), group("a/g", "skipped", 2)];
+        let status = json!({ "workers": [{ "dead_letter_piles": groups }] }).into();
+        assert_eq!(function_problem(&status, "a/f").as_deref(), Some("1 dead letter"));
+        assert_eq!(function_problem(&status, "a/g"), None);
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub mod files;
 pub mod flow;
 mod headline;
 pub mod now;
+mod quiet_letters;
 pub mod retained;
 pub mod routes;
 pub mod sorted_ids;

@@ -15,10 +15,10 @@ use fogfun_core::admin::{ListenerStatus, QueueKind, QueueStatus, Status, TimerEn
 use fogfun_mqtt::near_miss::is_near_miss;
 use serde_json::{Value, json};
 
-use super::CurrentTime;
 use super::answers::timer;
 use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
 use super::headline;
+use super::{CurrentTime, quiet_letters};
 
 /// The sampling interval, in milliseconds.
 pub const SAMPLE_MS: u64 = 5_000;
@@ -133,6 +133,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "results": result_queues(status),
         "results_count": results_waiting(status),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
+        "quiet_letters": quiet_letters::summarise(status, *clock),
         "is_on_flink": status.is_on_flink(),
         "card": {
             "bytes_written": written,

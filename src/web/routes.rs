@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use fogfun_core::admin::objects::{ExpectedValue, OperatorCall};
-use fogfun_core::admin::{AdminRequest, AdminValue, CallQuery, ClientQuery, DeadLetterFilter, StateFilter};
+use fogfun_core::admin::{
+    AdminRequest, AdminValue, CallQuery, ClientQuery, DeadLetterFilter, DeadLetterKind, StateFilter,
+};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
 use fogfun_core::value::percent::percent_decoded;
@@ -289,14 +291,26 @@ fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, ErrorResponse> {
     request().ok_or_else(|| bad("the body needs the `from` and the `key` of a timer".to_owned()))
 }
 
-/// The body must name one dead letter or one group of similar ones, so that a mistake never selects all.
+/// The body must name one dead letter, one group of similar ones, or the skipped records of one function
+/// type, so that a mistake never selects all.
 fn letters(body: &[u8]) -> Result<DeadLetterFilter, ErrorResponse> {
     let body = object(body)?;
     let text = |name: &str| body[name].as_str().map(str::to_owned);
+    if let Some(function_type) = text("skipped") {
+        let reason = Some(DeadLetterKind::Skipped.to_string());
+        return Ok(DeadLetterFilter {
+            function_type: Some(function_type),
+            reason,
+            ..DeadLetterFilter::default()
+        });
+    }
+
     let letters =
         DeadLetterFilter { key: text("letter"), group: text("group"), ..DeadLetterFilter::default() };
     if letters.key.is_none() && letters.group.is_none() {
-        return Err(bad("the body must be {\"letter\": \"…\"} or {\"group\": \"…\"}".to_owned()));
+        return Err(
+            bad(r#"the body must be {"letter": "…"}, {"group": "…"} or {"skipped": "…"}"#.to_owned()),
+        );
     }
     Ok(letters)
 }

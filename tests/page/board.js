@@ -340,7 +340,7 @@ class Board {
                     wire("fn:home/bill", "out:home/bills", isBroken || bill ? 0 : 1),
                 ],
             },
-            is_on_flink: this.isOnFlink, schedules: this.schedules, listener: this.listener, sites: this.sites?.summary ?? null,
+            is_on_flink: this.isOnFlink, is_dry_run: false, quiet_letters: [], schedules: this.schedules, listener: this.listener, sites: this.sites?.summary ?? null,
             timers: this.timers().slice(0, 3), timers_count: this.timers().length, waiting_count: 0, results: [], results_count: 0, dead_letters_count: this.groups.reduce((sum, { count }) => sum + count, 0),
             card: { bytes_written: 19.2e9, bytes_a_day: isFirst ? null : 1.2e9, size_bytes: 32e9, free_bytes: 24.3e9 }, memory: { used_bytes: 16e6, max_bytes: 64e6 }, commit: { median_ms: isFirst ? null : 8, longest_ms: isFirst ? null : 31 },
         };

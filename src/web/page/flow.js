@@ -6,6 +6,7 @@
 
 import { find, h, svg } from "./dom.js";
 import { FUNCTION_COLUMNS_MAX, isClear, layout } from "./layout.js";
+import * as skipped from "./skipped.js";
 import { byTopics, countsDeadLetters } from "./topics.js";
 import { nounOf, number, typeName, way } from "./words.js";
 
@@ -28,7 +29,7 @@ let totals = new Map();
 
 export function flow(ofNode, page) {
     const { places: all, wires: everywhere } = byTopics(ofNode);
-    const places = busiest(all, everywhere).map((place) => describe(place, everywhere));
+    const places = busiest(all, everywhere).map((place) => describe(place, everywhere, page));
     const byKey = new Map(places.map((place) => [place.key, place]));
     const wires = everywhere
         .filter(({ from, to }) => from !== to && byKey.has(from) && byKey.has(to))
@@ -69,10 +70,10 @@ function busiest(places, wires) {
     });
 }
 
-function describe({ key, name, label, detail, trouble }, wires) {
+function describe({ key, name, label, detail, trouble }, wires, page) {
     const itself = wires.find(({ from, to }) => from === key && to === key)?.a_minute;
     const counted = key.startsWith("fn:") ? detail?.replace(/\bid(?=s?$)/, nounOf(name)) : detail;
-    const details = [counted, itself && `${short(itself)} to itself`].filter(Boolean);
+    const details = [counted, skipped.label(key, page), itself && `${short(itself)} to itself`].filter(Boolean);
     const fails = Boolean(trouble) && !countsDeadLetters(trouble);
     return { key, name: label ?? typeName(name), isTopic: Boolean(label), detail: details.join(", "), trouble, fails };
 }
@@ -285,6 +286,7 @@ function linkOf({ key, trouble }, page) {
     const type = key.startsWith("fn:") && key.slice(3);
     const need = type && page.now.needs.find(({ link }) => link?.startsWith(way("why", type).slice(1)));
     if (trouble && (need || page.now.dead_letters_count)) return need ? `#${need.link}` : "#letters";
+    if (skipped.label(key, page)) return "#letters";
     return type && way("ids", type);
 }
 

@@ -2,6 +2,7 @@
 
 import { change, explain, get } from "./api.js";
 import { find, h, singleClick } from "./dom.js";
+import * as skipped from "./skipped.js";
 import { inFull } from "./values.js";
 import { clock, exactly, few, lacking, many, nameOf, number, prefixOf, say, saySentence, sentence, typeName, way } from "./words.js";
 
@@ -29,6 +30,7 @@ export default {
     command: () => "fogfun dlq list",
     enter() {
         said = null;
+        skipped.enter();
     },
     async ask(_page, signal) {
         ({ groups, dropped, older = 0, lacks } = await get("dead-letters", null, signal));
@@ -50,6 +52,7 @@ export default {
             groups.length > GROUPS_MAX && h("p.small.soft", `and ${number(groups.length - GROUPS_MAX)} more reasons with fewer messages`),
             older > 0 && h("p.small.soft", `The groups leave out ${many(older, "older message")}. Their buttons also apply to older messages with the same reason.`),
             dropped > 0 && h("p.small.soft", `${many(dropped, "older message was", "older messages were")} dropped to make room for newer ones.`),
+            skipped.show(page),
         ];
     },
 };

@@ -258,6 +258,10 @@ impl<'a> ParsedLetterFilter<'a> {
             return true;
         }
         let is_named = self.reason == Some(kind);
+        // The reason of an ordinary dead letter may contain the word "skipped" too.
+        if self.reason.is_some_and(DeadLetterKind::is_quiet) {
+            return is_named;
+        }
         match (DeadLetterKind::from_keyword(kind), purpose) {
             (Some(DeadLetterKind::Reused), SelectionPurpose::Change) => {
                 is_named || self.letter_group.is_some()
