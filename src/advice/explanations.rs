@@ -198,6 +198,9 @@ explain! {
             "A program did not start or answer in time, so the node restarted it. The endpoint's `call` \
              timeout sets the time for an answer.";
         ProgramSilent => "A program does not listen on the socket in `FOGFUN_SOCKET`.";
+        NotReloaded =>
+            "The last edit has an error, so `fogfun dev` keeps the previous code running. Its terminal shows \
+             the whole error.";
         HelperEnded =>
             "A function crashed its [helper process](compute.md), or exceeded `invocation_max_ms` there.";
         HelperFailed =>

@@ -168,6 +168,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     problems.extend(check_snapshots(node.snapshots.as_ref(), wall_ms));
     problems.extend(helpers::check_helpers(node));
     problems.extend(check_certificates(node, wall_ms));
+    problems.extend(programs::check_reload(node));
 
     if node.serving {
         problems.extend(check_intake(status, &clock));
@@ -246,10 +247,11 @@ fn headline(
         0 if is_new => {
             return "Running, and waiting for a first message".to_owned();
         }
-        0 => {
-            return awaited(status, clock)
-                .map_or_else(|| "All is well".to_owned(), |what| format!("Running, and waiting for {what}"));
-        }
+        0 => match (failing_function(status), awaited(status, clock)) {
+            (Some(function_type), _) => format!("the calls of {function_type} fail"),
+            (None, Some(what)) => return format!("Running, and waiting for {what}"),
+            (None, None) => return "All is well".to_owned(),
+        },
         _ if problems.iter().all(Problem::is_of_update) => {
             "the boards run different code, as they do during an update".to_owned()
         }
@@ -265,13 +267,19 @@ fn headline(
     }
 }
 
+/// Returns a function that answers every message with an error, also if that is too recent to be a problem.
+fn failing_function(status: &Status) -> Option<&str> {
+    let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
+    let mut answering = endpoints.filter(|endpoint| endpoint.down_since_ms.is_none());
+    answering.find_map(|endpoint| Some(endpoint.failing.first()?.function_type.as_str()))
+}
+
 /// Describes what the node is waiting for, if the wait is still too short to count as a problem.
 fn awaited(status: &Status, clock: &UnixTimeConverter) -> Option<String> {
     let is_late = |since| clock.age_ms(since) >= LATE_AFTER_MS;
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let endpoint = endpoints.find(|endpoint| {
-        endpoint.down_since_ms.or(endpoint.failing_since_ms).is_some()
-            || endpoint.unanswered_since_ms.is_some_and(is_late)
+        endpoint.down_since_ms.is_some() || endpoint.unanswered_since_ms.is_some_and(is_late)
     });
     let board = || status.node.cluster.as_ref()?.away.first();
     let silent = || status.connectors().find(|connector| connector.silent_since_ms.is_some_and(is_late));
@@ -947,6 +955,18 @@ mod tests {
         assert_eq!(report.problems[1].text, "Functions do not answer: refused: no (at http://b/f)");
         let write_blocked = NodeStatus { write_blocked: Some("no space".to_owned()), ..Default::default() };
         assert_eq!(judged(write_blocked, Vec::new()).headline, "Stalled: 1 problem needs attention");
+    }
+
+    #[test]
+    fn a_function_that_has_just_begun_to_raise_is_not_said_to_lack_an_answer() {
+        let headline = |down_since_ms: Option<u64>| {
+            let failing = json!([{ "function_type": "a/f", "since_ms": 999_000 }]);
+            let endpoint = json!({ "url": "`f.py`", "failing": failing, "down_since_ms": down_since_ms });
+            let endpoints = vec![serde_json::from_value(endpoint).unwrap()];
+            judged(NodeStatus::default(), vec![WorkerStatus { endpoints, ..Default::default() }]).headline
+        };
+        assert_eq!(headline(None), "Running, but the calls of a/f fail");
+        assert_eq!(headline(Some(999_000)), "Running, and waiting for an answer from `f.py`");
     }
 
     #[test]

@@ -86,6 +86,7 @@ pub struct OverviewInputs<'a> {
     pub id_counts: &'a IdCounts,
     /// An example `mosquitto_pub` command, with which the user can send a first message.
     pub first_message: Option<&'a str>,
+    pub is_dry_run: bool,
 }
 
 pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInputs<'_>) -> Value {
@@ -99,6 +100,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         declared_flows,
         id_counts,
         first_message,
+        is_dry_run,
     } = around;
 
     let mut all_flows = MessageCounts::clone(declared_flows);
@@ -135,6 +137,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
         "quiet_letters": quiet_letters::summarise(status, *clock),
         "is_on_flink": status.is_on_flink(),
+        "is_dry_run": is_dry_run,
         "card": {
             "bytes_written": written,
             "bytes_a_day": status.node.bytes_a_day(),
@@ -281,6 +284,7 @@ mod tests {
                 classes: Vec::new(),
             },
             first_message: Some("mosquitto_pub"),
+            is_dry_run: false,
         };
         now(status, history, &around)
     }

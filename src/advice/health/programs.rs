@@ -7,7 +7,10 @@ use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
 use super::stalls::StalledProgram;
-use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because};
+use super::{
+    AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, followed_by,
+    short_with_remedy,
+};
 
 /// Returns one problem per program that keeps exiting or hanging, or that runs without serving.
 pub(super) fn check_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -> Vec<Problem> {
@@ -16,6 +19,14 @@ pub(super) fn check_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -
         Some(Problem { halts, ..ProgramFault::from_status(program)?.problem(program) })
     };
     node.programs.iter().filter_map(problem).collect()
+}
+
+/// Returns a problem while `fogfun dev` runs other code than the developer has saved.
+pub(super) fn check_reload(node: &HostStatus) -> Option<Problem> {
+    let error = node.reload_error.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
+    let what = "Your last edit was not loaded, so the previous code still runs".to_owned();
+    let advice = "Fix the error and save again. The terminal of `fogfun dev` shows all of it.";
+    Some(Problem::new(AlarmKind::NotReloaded, followed_by(what, &short_with_remedy(&error)), advice))
 }
 
 /// Returns one problem per distinct error of the `fogfun replica` processes, however many of them have it.

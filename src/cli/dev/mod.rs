@@ -132,15 +132,22 @@ impl DevSession<'_> {
             print(&format!("{} changed: reloading", changed.display()));
             files.watch_also(self.node.other_sources());
             match read() {
-                Err(Failure(_, errors)) => print_error(&format!("{errors}\n{NOT_RELOADED}")),
+                Err(Failure(_, errors)) => {
+                    self.node.report_reload(Some(&errors));
+                    print_error(&format!("{errors}\n{NOT_RELOADED}"));
+                }
                 Ok((text, _, review)) if text == running && self.node.reload_programs() => {
+                    self.node.report_reload(None);
                     // The node logs the warnings about edits when the new program listens.
                     for finding in review.unserved.iter().chain(&review.unused_values) {
                         print_error(&format!("warning: {finding}"));
                     }
                     loaded = review;
                 }
-                Ok(_) if !self.node.build()? => print_error(NOT_RELOADED),
+                Ok(_) if !self.node.build()? => {
+                    self.node.report_reload(Some("`cargo build` failed"));
+                    print_error(NOT_RELOADED);
+                }
                 Ok((text, specification, review)) => {
                     self.node.stop();
                     if text != running && !self.connect(specification)? {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::status::Status;
 use fogfun_disk::dev_mark;
-use fogfun_host::dev::DEV_VARIABLE;
+use fogfun_host::dev::{DEV_VARIABLE, clear_reload_error, set_reload_error};
 use fogfun_host::operator::{admin, page_key};
 use fogfun_process::children::end_with_parent;
 use rustix::process::{Pid, Signal, kill_process};
@@ -80,6 +80,8 @@ impl<'a> NodeProcess<'a> {
 
     /// Starts the node as a child process. Its Python programs list the files that they open in `report`.
     pub(super) fn start(&mut self, report: &Path) -> Result<(), String> {
+        self.report_reload(None);
+
         let failed = |error| format!("cannot start the node: {error}");
         let mut command = match self.cargo("run") {
             // Cargo replaces its process with the binary, so signals reach the node.
@@ -161,6 +163,21 @@ impl<'a> NodeProcess<'a> {
     pub(super) fn reload_programs(&self) -> bool {
         // The signal is sent only to a node that answers, because that one has installed its signal handlers.
         self.manifest.is_none() && self.status().is_some() && self.signal(Signal::USR1)
+    }
+
+    /// Tells the node why the last edit was not loaded, or that it was, for `status` and the live page.
+    pub(super) fn report_reload(&self, error: Option<&str>) {
+        let data = self.data();
+        let reported = match error {
+            Some(error) => set_reload_error(data, error),
+            None => clear_reload_error(data),
+        };
+        if let Err(error) = reported {
+            print_error(&format!(
+                "warning: cannot tell the node about this edit: {}: {error}",
+                data.display()
+            ));
+        }
     }
 
     pub(super) fn stop(&mut self) {

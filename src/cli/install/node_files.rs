@@ -8,7 +8,7 @@ use crate::loading::module_file::has_application;
 const MARKS: [&str; 2] = ["dev-only", "page-key"];
 const STATE: [&str; 2] = ["base", "log"];
 /// The other entries, apart from sockets.
-const OTHERS: [&str; 18] = [
+const OTHERS: [&str; 19] = [
     "addresses",
     "base.empty",
     "base.part",
@@ -24,6 +24,7 @@ const OTHERS: [&str; 18] = [
     "notes",
     "older-board",
     "opened-files",
+    "reload-error",
     "served",
     "users",
     "wiring",

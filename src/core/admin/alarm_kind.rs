@@ -78,6 +78,7 @@ catalogue! {
         ProgramFailing = "program-failing",
         ProgramHung = "program-hung",
         ProgramSilent = "program-silent",
+        NotReloaded = "not-reloaded",
         ReplicaDown = "replica-down",
         HelperEnded = "helper-ended",
         HelperFailed = "helper-failed",

@@ -247,6 +247,9 @@ pub struct HostStatus {
     /// The edits of the code for which classes wait.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected_renames: Vec<SuspectedRename>,
+    /// The error for which `fogfun dev` has not loaded the last edit, so that the previous code still runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reload_error: Option<String>,
     /// Each function type that was gone before it ever ran, with the type that should get its messages.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub withdrawn_types: BTreeMap<String, String>,

@@ -7,6 +7,8 @@
 import { h } from "./dom.js";
 
 let key = null;
+/** Whether the node has refused a key since it last accepted one. */
+let wasRefused = false;
 
 /** The key that requests carry, or null. */
 export const currentKey = () => key;
@@ -22,6 +24,7 @@ export function takeKeyFromLink() {
 
 /** Stores a key that the node has accepted. A link with a wrong key therefore replaces no stored one. */
 export function storeKey(id, accepted) {
+    wasRefused = false;
     try {
         localStorage.setItem(`key ${id}`, accepted);
     } catch {
@@ -32,7 +35,10 @@ export function storeKey(id, accepted) {
 /** Replaces the key `refused` by the stored one with this id. Returns whether there is another key to try. */
 export function switchKey(id, refused) {
     // A link may have brought a new key while the request was under way.
-    if (key === refused) key = storedKey(id);
+    if (key === refused) {
+        wasRefused ||= refused !== null;
+        key = storedKey(id);
+    }
     return key !== null && key !== refused;
 }
 
@@ -46,6 +52,7 @@ function storedKey(id) {
 
 export const howToGetTheLink = () => h("div.locked",
     h("h1", "Open this page with its link"),
+    wasRefused && h("p.need", { role: "alert" }, "The node has refused this browser's key. The link may be incomplete, outdated, or that of another node."),
     h("p", "The link has a key that keeps the board's other accounts out. This browser then remembers the key."),
     h("p", h("code", "fogfun dev"), " prints the link. So does each of these commands in a terminal."),
     command("In the application's folder", "fogfun status"),

@@ -29,8 +29,8 @@ export default {
         if (timers) timers = (await get("timers", { max: TIMERS_MAX }, signal)).timers;
     },
     show: (page) => [
-        h("h1", page.lost ? `${page.now.board} does not answer` : page.now.headline),
-        page.lost && h("p.lead", { role: "alert" }, page.lost),
+        h("h1", page.lost?.headline ?? page.now.headline),
+        page.lost && h("p.lead", { role: "alert" }, page.lost.advice),
         page.now.needs.length > 0 && h("ul.needs", page.now.needs.map(need)),
         page.now.listener?.unrouted > 0 && unrouted(page.now),
         page.now.sites && h("p.lead", h("a", { href: "#sites" }, say(page.now.sites))),

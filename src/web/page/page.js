@@ -27,7 +27,7 @@ const NOW_PAUSE_MS_MAX = 5000;
 const page = {
     /** The last answer of `GET /v1/now`; null before the first. */
     now: null,
-    /** Advice for the user while the node does not answer; otherwise null. */
+    /** `{ headline, advice }` while the node does not answer or refuses this page; otherwise null. */
     lost: null,
     /** Whether the node asks for a key that this browser lacks. */
     needsKey: false,
@@ -63,13 +63,23 @@ const askNow = keepAsking(async (signal) => {
     } catch (error) {
         if (signal.aborted) return;
         page.needsKey = Boolean(error.answer?.key_id);
-        const advice = error.status === 401
-            ? "The board requires a user name and password: reload this page to enter them."
-            : "Check its power and network, and that FogFun is running.";
-        page.lost = `${advice} ${page.now ? `The data below is from ${exactly(page.now.time_ms)}. ` : ""}This page reconnects automatically.`;
+        page.lost = outageOf(error);
     }
     draw();
 }, NOW_PAUSE_MS_MAX);
+
+function outageOf(error) {
+    const board = page.now?.board ?? location.hostname;
+    const age = page.now && ` The data below is from ${exactly(page.now.time_ms)}.`;
+    const reconnects = " This page reconnects automatically.";
+    if (error.status === 401) {
+        const advice = ["The password may have changed: reload this page to enter them.", age];
+        return { headline: `${board} asks for a user name and password`, advice };
+    }
+    // The error of a proxy has no explanation by the node.
+    if (error.answer?.error) return { headline: `${board} cannot show its status`, advice: [asSentence(error.message), age, reconnects] };
+    return { headline: `${board} does not answer`, advice: ["Check its power and network, and that FogFun is running.", age, reconnects] };
+}
 
 async function askView(signal) {
     try {
@@ -99,7 +109,9 @@ function draw() {
     update(find("main"), h("main",
         // The Now view reports an outage in its headline instead.
         page.lost && !(page.now && view === now) && h("p.alarm", { role: "alert", key: "lost" },
-            h("strong", `${page.now?.board ?? location.hostname} does not answer.`), ` ${page.lost}`),
+            h("strong", `${page.lost.headline}.`), " ", page.lost.advice),
+        page.now?.is_dry_run && h("p.said.dry", { key: "dry" },
+            h("strong", "This is a dry run."), " Results are only printed, and the state is temporary."),
         !page.lost && page.refused && h("p.alarm", { role: "alert", key: "refused" }, asSentence(page.refused)),
         page.now && view.show(page)));
 }

@@ -135,6 +135,8 @@ impl Shell {
         }
         status.share_connections();
         self.config.dev_use.hide_lost_sessions(&mut status);
+        status.node.reload_error =
+            self.config.data.as_ref().and_then(|data| self.config.dev_use.reload_error(data));
         status.node.degraded = status.node.degraded.take().or_else(|| status.gap().cloned());
 
         // The client may have disconnected.

@@ -81,6 +81,7 @@ struct PageState {
     id_counter: id_counts::IdCounter,
     function_types: Vec<String>,
     first_message: Option<String>,
+    is_dry_run: bool,
     topics: Value,
     units: UnitsByTopic,
     history: RefCell<MessageCountHistory>,
@@ -126,6 +127,7 @@ pub(crate) fn listen(
         id_counter: id_counts::IdCounter::default(),
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
+        is_dry_run: application.is_dry,
         topics: topics(application),
         units: UnitsByTopic::new(application),
         history: RefCell::default(),
@@ -253,6 +255,7 @@ impl PageState {
             declared_flows: &self.declared_flows,
             id_counts: &id_counts,
             first_message: self.first_message.as_deref(),
+            is_dry_run: self.is_dry_run,
         };
         Ok(now::now(&status, &self.history.borrow(), &around))
     }
