@@ -28,6 +28,7 @@ pub fn shown(value: &AdminValue) -> Value {
     }
     if let Some(words) = ended::text(&value.typename, &bytes, &utc) {
         shown["call"] = words.into();
+        shown["call_parts"] = parts_with_times(&value.typename, &bytes).into();
     }
     if let Some(words) = questions::text(&value.typename, &bytes) {
         shown["call"] = words.into();
@@ -43,6 +44,18 @@ pub fn shown(value: &AdminValue) -> Value {
         shown["is_cut"] = true.into();
     }
     shown
+}
+
+/// Describes windows or ended objects in parts: texts, and between them times in Unix milliseconds. A browser
+/// writes those in its own zone.
+fn parts_with_times(typename: &str, bytes: &[u8]) -> Option<Vec<Value>> {
+    // The description contains no NUL of its own, because it quotes values as JSON.
+    let words = ended::text(typename, bytes, &|ms| format!("\0{ms}\0"))?;
+    let part = |(position, part): (usize, &str)| match part.parse::<u64>() {
+        Ok(ms) if position % 2 == 1 => Value::from(ms),
+        _ => Value::from(part),
+    };
+    Some(words.split('\0').enumerate().map(part).collect())
 }
 
 /// Returns the type's name if the value is the `null` of a custom type, such as a unit struct in Rust.
@@ -123,6 +136,13 @@ mod tests {
         assert_eq!(of(r#"{"method": "off"}"#), "off()");
         assert_eq!(of(r#"{"method": "dim", "args": ["a"], "kwargs": {"to": 3}}"#), r#"dim("a", to=3)"#);
         assert_eq!(of("[1]"), Value::Null);
+    }
+
+    #[test]
+    fn the_times_of_a_window_are_numbers_among_its_words() {
+        let state = br#"{"open": [{"start": 1000, "end": 2000, "value": 7}]}"#;
+        let shown = shown(&AdminValue::new(fogfun_core::admin::windows::STATE_TYPENAME, state));
+        assert_eq!(shown["call_parts"], json!(["open window: 7 (from ", 1000, " to ", 2000, ")"]));
     }
 
     #[test]

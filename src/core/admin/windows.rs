@@ -57,25 +57,26 @@ fn state(state: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let open = state["open"].as_array()?;
     let Some(first) = open.first() else { return Some("no open window".to_owned()) };
     let more = if open.len() > 1 { format!(", and {} more", open.len() - 1) } else { String::new() };
-    Some(format!("open {}{more}", window(first, time)?))
+    Some(format!("open window: {}{more}", window(first, time)?))
 }
 
 fn message(message: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let name = message["windows"].as_str()?;
     Some(match message.get("closed") {
-        Some(closed) => format!("window {name} {}", window(closed, time)?),
+        Some(closed) => format!("window {name}: {}", window(closed, time)?),
         None if message.get("removal").is_some() => "forget(), after the last windows".to_owned(),
         None => format!("close the due windows of {name}"),
     })
 }
 
+/// The figures come before the times, because a narrow row shows only the beginning.
 fn window(window: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
     let value = &window["value"];
     let content = match (value["count"].as_f64(), value["sum"].as_f64(), value.get("first_time")) {
         (Some(count), Some(sum), Some(_)) => format!("count {count}, mean {}", Value::from(sum / count)),
         _ => value.to_string(),
     };
-    Some(format!("from {} to {} ({content})", time(window["start"].as_u64()?), time(window["end"].as_u64()?)))
+    Some(format!("{content} (from {} to {})", time(window["start"].as_u64()?), time(window["end"].as_u64()?)))
 }
 
 #[cfg(test)]
@@ -89,11 +90,11 @@ mod tests {
         let state = format!(r#"{{"clock":1500,"open":[{window},{window}],"timer":{{"due":7}}}}"#);
         assert_eq!(
             text(STATE_TYPENAME, &state).unwrap(),
-            "open from 1s to 2s (count 2, mean 2.5), and 1 more"
+            "open window: count 2, mean 2.5 (from 1s to 2s), and 1 more"
         );
         assert_eq!(text(STATE_TYPENAME, &state[..30]).unwrap(), "open windows");
         let closed = r#"{"windows":"hours","closed":{"start":0,"end":1000,"value":["a"]}}"#;
-        assert_eq!(text(MESSAGE_TYPENAME, closed).unwrap(), r#"window hours from 0s to 1s (["a"])"#);
+        assert_eq!(text(MESSAGE_TYPENAME, closed).unwrap(), r#"window hours: ["a"] (from 0s to 1s)"#);
         let timer = r#"{"windows":"hours","due":1790000000000}"#;
         assert_eq!(text(MESSAGE_TYPENAME, timer).unwrap(), "close the due windows of hours");
         assert_eq!(text("a/b", timer), None);

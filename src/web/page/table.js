@@ -2,7 +2,7 @@
 // searches and sorts the rows.
 
 import { h } from "./dom.js";
-import { labelled } from "./values.js";
+import { inLocalTime, labelled } from "./values.js";
 import { ago, prefixOf, way } from "./words.js";
 
 /** The order of a table until the user chooses another. `name` is that of a state, or `id`. */
@@ -24,7 +24,7 @@ export const fieldsOf = ({ fields }, states) => fields.map((field) => ({
 }));
 
 /** The text of a cell with its unit. */
-export const cellOf = ({ cell, value, choices, unit }) => cell && [h("bdi", choices && labelled(value, choices).call || cell), unit && [" ", h("span.soft", unit)]];
+export const cellOf = ({ cell, value, choices, unit }) => cell && [h("bdi", choices && labelled(value, choices).call || inLocalTime(value) || cell), unit && [" ", h("span.soft", unit)]];
 
 /** `ofClass` describes the class of the function type, if it has one. `sort` is called with a new order. */
 export function show(ofClass, ids, order, sort) {

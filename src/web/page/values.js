@@ -1,7 +1,7 @@
 // Formats the values of messages and states: as a short summary, or in full.
 
 import { h } from "./dom.js";
-import { many, number } from "./words.js";
+import { exactly, many, number } from "./words.js";
 
 /** The most parts of a value that a summary shows. */
 const PARTS_MAX = 8;
@@ -49,6 +49,9 @@ export function labelled(value, choices) {
     return choice ? { ...value, call: choice.label } : value;
 }
 
+/** Describes windows or ended objects with the times in this browser's zone. It is undefined for other values. */
+export const inLocalTime = (value) => value?.call_parts?.map((part) => (typeof part === "number" ? exactly(part) : cut(part))).join("");
+
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
 export const inFull = (value) => (value == null ? "nothing" : (value.text ?? `base64: ${value.bytes}`) + (value.is_cut ? " …" : ""));
 
@@ -88,7 +91,7 @@ function firstOf(items, count) {
 function partsOf(value, partsMax, word) {
     if (value == null) return { parts: [["", word(null, "nothing")]], more: false };
     const { json, text, bytes: base64, call } = value;
-    if (call) return { parts: [["", cut(call)]], more: false };
+    if (call) return { parts: [["", inLocalTime(value) ?? cut(call)]], more: false };
     if (text === "" && value.type !== STRING_TYPE) return { parts: [["", "no value"]], more: false };
     if (json != null && typeof json === "object") {
         const found = firstOf(leaves(json, ""), partsMax + 1);

@@ -17,9 +17,11 @@ const TIME = format({ hour: "2-digit", minute: "2-digit" });
 const TIME_EXACT = format({ hour: "2-digit", minute: "2-digit", second: "2-digit" });
 const WEEKDAY = format({ weekday: "long" });
 const DATE = format({ day: "numeric", month: "short" });
+const DATE_AND_YEAR = format({ day: "numeric", month: "short", year: "numeric" });
 
 const isToday = (ms) => new Date(ms).toDateString() === new Date(now()).toDateString();
 const isThisWeek = (ms) => Math.abs(now() - ms) < 6 * DAY;
+const isThisYear = (ms) => new Date(ms).getFullYear() === new Date(now()).getFullYear();
 
 /** Joins the words of a time with no-break spaces. */
 const unbroken = (text) => text.replaceAll(" ", "\u00a0");
@@ -28,8 +30,12 @@ const unbroken = (text) => text.replaceAll(" ", "\u00a0");
 export const weekdayAndTime = (ms) => unbroken(`${WEEKDAY.format(ms)} ${TIME.format(ms)}`);
 /** "14:23:07" */
 export const timeOfDay = (ms) => TIME_EXACT.format(ms);
-/** "Tuesday" or "3 Dec"; empty for today. */
-export const day = (ms) => (isToday(ms) ? "" : unbroken((isThisWeek(ms) ? WEEKDAY : DATE).format(ms)));
+/** "Tuesday", "3 Dec" or, in another year, "3 Dec 2028"; empty for today. */
+export function day(ms) {
+    if (isToday(ms)) return "";
+    if (isThisWeek(ms)) return WEEKDAY.format(ms);
+    return unbroken((isThisYear(ms) ? DATE : DATE_AND_YEAR).format(ms));
+}
 /** "14:23:07", with the day unless it is today. */
 export const exactly = (ms) => unbroken(`${day(ms)} ${timeOfDay(ms)}`.trim());
 /** "14:23", "Tuesday 14:23" or "3 Dec". */
