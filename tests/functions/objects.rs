@@ -103,15 +103,18 @@ pub(super) fn check_reports_of_corrections(node: &Node) {
         (answer.is_conflict, answer.corrected)
     };
     let values = |before, after| Some(CorrectedValues { before, after });
-    let litres = |number: i64| Some(AdminValue::new(i64::TYPENAME, &number.encode()));
-    let zero = || Some(AdminValue::new(f64::TYPENAME, b""));
-    let empty = || ExpectedValue::Value(String::new());
+    let long = |number: i64| Some(AdminValue::new(i64::TYPENAME, &number.encode()));
+    let mean = AdminValue::new(f64::TYPENAME, &2.5_f64.encode());
+    let stored = || Some(mean.clone());
+    let bytes = |bytes: &str| ExpectedValue::Value(bytes.to_owned());
 
-    assert_eq!(correct("litres", Some("7"), ExpectedValue::Any), (false, values(litres(0), litres(7))));
-    assert_eq!(correct("mean", Some("0"), empty()), (true, values(None, None)));
-    assert_eq!(correct("mean", Some("0"), ExpectedValue::None), (false, values(None, zero())));
-    assert_eq!(correct("mean", Some("1"), ExpectedValue::None), (true, values(zero(), zero())));
-    assert_eq!(correct("mean", None, empty()), (false, values(zero(), None)));
+    correct("litres", Some("5"), ExpectedValue::Any);
+    assert_eq!(correct("litres", Some("7"), ExpectedValue::Any), (false, values(long(5), long(7))));
+    assert_eq!(correct("mean", Some("2.5"), bytes("")), (true, values(None, None)));
+    assert_eq!(correct("mean", Some("2.5"), ExpectedValue::None), (false, values(None, stored())));
+    assert_eq!(correct("mean", Some("1"), ExpectedValue::None), (true, values(stored(), stored())));
+    assert_eq!(correct("mean", None, bytes(&mean.bytes)), (false, values(stored(), None)));
+    expect(node, "state set city/meter new is_open false", 0, "set to false; it was true");
 
     let large = format!(r#"[{{"street": "{}"}}]"#, "x".repeat(CorrectedValues::VALUE_BYTES_MAX));
     assert_eq!(correct("places", Some(&large), ExpectedValue::Any), (false, None));

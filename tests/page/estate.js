@@ -93,10 +93,10 @@ after(async () => {
     fs.rmSync(estate.directory, { recursive: true });
 });
 
-/** Defines a test with a page. Any error of the browser fails it. */
-function promise(name, check) {
+/** Defines a test with a page. Any error of the browser fails it. `options` are those of Playwright's page. */
+function promise(name, check, options = {}) {
     test(name, { timeout: 600_000 }, async () => {
-        const page = await browser.newPage({ viewport: { width: WIDTHS.at(-1), height: 844 } });
+        const page = await browser.newPage({ viewport: { width: WIDTHS.at(-1), height: 844 }, ...options });
         const complaints = [];
         page.setDefaultTimeout(WAIT_MS_MAX);
         page.on("pageerror", (error) => complaints.push(error.stack));

@@ -393,6 +393,8 @@ promise("a name and a password are enough for everything", { day: "trouble", pas
     await sees(page, "Failed again");
     board.password = "anna:other";
     await sees(page, "reload this page to enter them");
+    await sees(page, "cellar-pi asks for a user name and password.");
+    assert.equal(await page.getByText("does not answer").count(), 0);
 });
 
 promise("a hidden page sends no requests", { day: "quiet" }, async ({ page, open }) => {

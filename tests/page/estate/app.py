@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from fogfun import App, Delivery, Field, Function, Output, Reject, on
+from fogfun import App, Delivery, Field, Function, Output, Reject, Window, on, on_window
 
 app = App("estate")
 
@@ -71,6 +71,30 @@ class Well(Function, app=app):
         while Path(os.environ["LOCK"]).exists():
             await asyncio.sleep(0.05)
         self.litres += litres
+
+
+class Till(Function, app=app):
+    cents: int = 0
+
+    @on("till/{id}")
+    def sold(self, *, cents: int) -> None:
+        if cents < 0:
+            raise Reject("a refund is skipped")
+        self.cents += cents
+
+
+class Boiler(Function, app=app):
+    @on("boiler/{id}")
+    def measured(self, celsius: float) -> None:
+        self.days.add(celsius)
+        self.after(400 * 86400).inspect()
+
+    @on_window(86400)
+    def days(self, day: Window) -> None:
+        pass
+
+    def inspect(self) -> None:
+        pass
 
 
 class Gate(Function, app=app):

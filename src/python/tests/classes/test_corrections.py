@@ -19,6 +19,7 @@ app = App("fleet")
 class Van(Function, app=app):
     stops: list[str] = ["depot"]
     load: int | None = None
+    badge: bytes | None = None
 """
 
 
@@ -46,14 +47,14 @@ class Corrections(unittest.TestCase):
         self.assertEqual(self.correct("load", None)["corrected"], {"before": first["after"], "after": None})
 
     def test_none_and_empty_bytes_conflict_with_each_other(self) -> None:
-        self.assertTrue(self.correct("load", "1", expected="")["is_conflict"])
-        zero = self.correct("load", "0", expected=None)["corrected"]["after"]
-        self.assertEqual(zero["bytes"], "")
+        self.assertTrue(self.correct("badge", "", expected="")["is_conflict"])
+        empty = self.correct("badge", "", expected=None)["corrected"]["after"]
+        self.assertEqual(empty["bytes"], "")
 
-        refused = self.correct("load", "1", expected=None)
+        refused = self.correct("badge", None, expected=None)
         self.assertTrue(refused["is_conflict"])
-        self.assertEqual(refused["corrected"], {"before": zero, "after": zero})
-        self.assertNotIn("error", self.correct("load", "1", expected=""))
+        self.assertEqual(refused["corrected"], {"before": empty, "after": empty})
+        self.assertNotIn("error", self.correct("badge", None, expected=""))
 
     def test_a_value_above_64_kib_is_set_but_not_reported(self) -> None:
         for text in [json.dumps(["x" * 65536]), "[]"]:
