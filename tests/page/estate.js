@@ -93,7 +93,7 @@ after(async () => {
     fs.rmSync(estate.directory, { recursive: true });
 });
 
-/** Defines a test with a page. Any error of the browser fails it. `options` are those of Playwright's page. */
+/** Defines a test with a page. Any error of the browser fails it. `options` go to `newPage`. */
 function promise(name, check, options = {}) {
     test(name, { timeout: 600_000 }, async () => {
         const page = await browser.newPage({ viewport: { width: WIDTHS.at(-1), height: 844 }, ...options });

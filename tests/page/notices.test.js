@@ -1,4 +1,4 @@
-// Promise: the page calls things what they are: skipped records, old code, a dry run, a refused key, and times.
+// Promise: the page tells the truth about skipped records, old code, a dry run, a refused key, and times.
 // The tests run Python classes on real nodes, and Chromium.
 "use strict";
 

@@ -73,7 +73,7 @@ function outageOf(error) {
     const age = page.now && ` The data below is from ${exactly(page.now.time_ms)}.`;
     const reconnects = " This page reconnects automatically.";
     if (error.status === 401) {
-        const advice = ["The password may have changed: reload this page to enter them.", age];
+        const advice = ["They may have changed: reload this page to enter them.", age];
         return { headline: `${board} asks for a user name and password`, advice };
     }
     // The error of a proxy has no explanation by the node.

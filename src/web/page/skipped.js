@@ -1,5 +1,5 @@
-// The quiet dead letters: records that a class has skipped, and probable repeats that an ingress has held back.
-// They are probably ordinary traffic, so the page shows them without alarm.
+// The quiet dead letters: records that a class has skipped, and probable repeats that an ingress has held
+// back. They are probably ordinary traffic, so the page shows them without alarm.
 
 import { change, explain } from "./api.js";
 import { find, h, singleClick } from "./dom.js";

@@ -49,7 +49,7 @@ export function labelled(value, choices) {
     return choice ? { ...value, call: choice.label } : value;
 }
 
-/** Describes windows or ended objects with the times in this browser's zone. It is undefined for other values. */
+/** Describes windows or ended objects with times in this browser's zone; undefined for other values. */
 export const inLocalTime = (value) => value?.call_parts?.map((part) => (typeof part === "number" ? exactly(part) : cut(part))).join("");
 
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
