@@ -15,10 +15,10 @@ use fogfun_core::admin::{ListenerStatus, QueueKind, QueueStatus, Status, TimerEn
 use fogfun_mqtt::near_miss::is_near_miss;
 use serde_json::{Value, json};
 
-use super::CurrentTime;
 use super::answers::timer;
 use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
 use super::headline;
+use super::{CurrentTime, quiet_letters};
 
 /// The sampling interval, in milliseconds.
 pub const SAMPLE_MS: u64 = 5_000;
@@ -86,6 +86,7 @@ pub struct OverviewInputs<'a> {
     pub id_counts: &'a IdCounts,
     /// An example `mosquitto_pub` command, with which the user can send a first message.
     pub first_message: Option<&'a str>,
+    pub is_dry_run: bool,
 }
 
 pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInputs<'_>) -> Value {
@@ -99,6 +100,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         declared_flows,
         id_counts,
         first_message,
+        is_dry_run,
     } = around;
 
     let mut all_flows = MessageCounts::clone(declared_flows);
@@ -133,7 +135,9 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "results": result_queues(status),
         "results_count": results_waiting(status),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
+        "quiet_letters": quiet_letters::summarise(status, *clock),
         "is_on_flink": status.is_on_flink(),
+        "is_dry_run": is_dry_run,
         "card": {
             "bytes_written": written,
             "bytes_a_day": status.node.bytes_a_day(),
@@ -280,6 +284,7 @@ mod tests {
                 classes: Vec::new(),
             },
             first_message: Some("mosquitto_pub"),
+            is_dry_run: false,
         };
         now(status, history, &around)
     }
