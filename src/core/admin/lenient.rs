@@ -80,13 +80,17 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor.visit_seq(StructReader(self.0, names))
     }
 
-    /// Reads an enum from its keyword. An unknown keyword reads as the first variant.
+    /// Reads an enum from its keyword. An unknown keyword reads as the first variant. A variant with fields
+    /// is read strictly.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &str,
+        name: &'static str,
         words: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
+        if self.0.is_object() {
+            return self.0.deserialize_enum(name, words, visitor);
+        }
         let word = words.iter().find(|word| self.0.as_str() == Some(**word)).or(words.first());
         visitor.visit_enum(StrDeserializer::new(word.copied().unwrap_or_default()))
     }

@@ -229,6 +229,15 @@ mod tests {
     }
 
     #[test]
+    fn a_status_is_read_with_the_renamed_part() {
+        let part = Some(RenamedPart::Position { old: 0, new: 1 });
+        let suspect = SuspectedRename { part, ..SuspectedRename::default() };
+        let status =
+            crate::admin::Status::from(serde_json::json!({ "node": { "suspected_renames": [suspect] } }));
+        assert_eq!(status.node.suspected_renames, [suspect]);
+    }
+
+    #[test]
     fn names_that_were_released_are_unrelated_in_both_directions() {
         let suspect = |old: &str, new: &[&str]| SuspectedRename {
             name: Some(old.to_owned()),
