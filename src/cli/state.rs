@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fogfun_core::admin::objects::{Class, Field};
 use fogfun_core::admin::wording::shell_quoted;
-use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
+use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter, ended};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use serde_json::json;
 
@@ -262,7 +262,7 @@ fn row(entry: &StateEntry) -> Vec<String> {
         entry.id.clone(),
         entry.name.clone(),
         subkey_text(entry).unwrap_or_else(|| entry.subkey.clone()),
-        decode::show(&entry.value),
+        if entry.name == ended::STATE { decode::tell(&entry.value) } else { decode::show(&entry.value) },
         entry.value.typename.clone(),
         expires,
     ]

@@ -25,7 +25,7 @@ use crate::call::{CallMessage, StoredCall};
 use crate::class::Method;
 use crate::encoding::json_value;
 use crate::questions::{QUESTIONS_STATE, open_tickets};
-use crate::served_class::ServedClass;
+use crate::served_class::{PlainOutputs, ServedClass};
 
 const STATE: SmolStr = SmolStr::new_static(ended::STATE);
 /// In how many calls an ended object may ask. Chosen: enough for a chain of lookups behind each open question
@@ -77,15 +77,21 @@ pub(crate) fn has_more_to_do(context: &mut Context<'_>, served: &ServedClass) ->
 pub(crate) fn end(context: &mut Context<'_>, served: &ServedClass) -> Result {
     let others = stored_objects(context)?;
     let mut objects = None;
+    let mut plain = PlainOutputs::Clear;
     if has_more_to_do(context, served)? {
         let mut ended = new_object(context, served, &others)?;
+        // A repeated end must not clear what the `on_forget` of the first one has published.
+        if served.last_method().is_some() && ended.states.is_empty() {
+            plain = PlainOutputs::Stay;
+        }
+
         let has_windows = served.windows_by_size().iter().any(|name| ended.states.contains_key(*name));
         let follows = (has_windows && !context.is_on_node()).then_some(MarkerPlace::Windows);
         objects = Some(advance(context, served, &mut ended, [&others, &[]], follows, false)?);
     }
 
     let objects = objects.as_ref().unwrap_or(&others);
-    served.free_id(context, if objects.is_empty() { FORGET_TOKEN } else { END_TOKEN })?;
+    served.free_id(context, if objects.is_empty() { FORGET_TOKEN } else { END_TOKEN }, plain)?;
     if *objects == others { Ok(()) } else { store_objects(context, objects) }
 }
 

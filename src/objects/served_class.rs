@@ -29,6 +29,13 @@ pub(crate) struct ServedClass {
     pub(crate) structs: Arc<Structs>,
 }
 
+/// What a removal does with the retained topics that show neither a field nor an entity.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PlainOutputs {
+    Clear,
+    Stay,
+}
+
 impl ServedClass {
     pub(crate) fn new(
         class: Class,
@@ -182,11 +189,11 @@ impl ServedClass {
         if context.stored(&SmolStr::new_static(ended::STATE), |_| ())?.is_some() {
             context.store(&SmolStr::new_static(ended::STATE), None)?;
         }
-        self.free_id(context, FORGET_TOKEN)
+        self.free_id(context, FORGET_TOKEN, PlainOutputs::Clear)
     }
 
     /// Deletes the object's states, topics and timers. docs/internals/protocols/objects.md has the steps.
-    pub(crate) fn free_id(&self, context: &mut Context<'_>, token: &str) -> Result {
+    pub(crate) fn free_id(&self, context: &mut Context<'_>, token: &str, plain: PlainOutputs) -> Result {
         for state in self.states() {
             context.store(&state, None)?;
         }
@@ -194,9 +201,13 @@ impl ServedClass {
             context.clear_entries(&table.state)?;
         }
         for egress in self.own_egresses(Some(context.self_address().id())) {
+            let is_plain = egress.entities.is_empty() && !self.is_of_field(&egress.id);
+            if is_plain && plain == PlainOutputs::Stay {
+                continue;
+            }
             egress.clear(context)?;
             // What the call has published to a plain output stays on its topic.
-            if egress.entities.is_empty() && !self.is_of_field(&egress.id) {
+            if is_plain {
                 context.move_record_first();
             }
         }

@@ -115,6 +115,15 @@ impl Ended {
     }
 }
 
+/// Decodes the objects in the content of `_ended`, up to the first that is malformed.
+pub fn objects(mut content: &[u8]) -> impl Iterator<Item = Ended> {
+    std::iter::from_fn(move || {
+        let (ended, rest) = Ended::decode(content)?;
+        content = rest;
+        Some(ended)
+    })
+}
+
 /// Returns the Unix microseconds with which a ticket or the name of an ended object begins.
 pub fn time_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.split_once('-')?.0, 16).ok()

@@ -4,7 +4,7 @@
 //! [`WORK_MAX`] of work and returns a cursor for the next. Memory is examined one key group at a time, and an
 //! id prefix is found by seeking.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -377,7 +377,8 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut counts_names = false;
-        let end = self.visit_states(&wanted, after, PageBoundary::Address, &mut |key, _| {
+        let mut counted_names = BTreeSet::new();
+        let end = self.visit_states(&wanted, after, PageBoundary::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return SearchControl::On;
             };
@@ -385,13 +386,19 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             let address = after_address(function_type, id);
             if address != last_address {
                 last_address = address;
+                counted_names.clear();
                 counts_names = wanted.function_type.is_some()
                     || TypeName::parse(function_type)
                         .is_ok_and(|it| application.is_in_program(&it) || application.is_class(&it));
                 *counts.entry((function_type.to_owned(), None)).or_default() += 1;
             }
             if counts_names {
-                *counts.entry((function_type.to_owned(), Some(name.to_owned()))).or_default() += 1;
+                // The states of ended objects have values too, which an edit of their class may lose.
+                let content = if name == ended::STATE { &value.value[..] } else { &[] };
+                let of_ended = ended::objects(content).flat_map(|ended| ended.states.into_keys());
+                for name in of_ended.chain([name.into()]).filter(|name| counted_names.insert(name.clone())) {
+                    *counts.entry((function_type.to_owned(), Some(name.to_string()))).or_default() += 1;
+                }
             }
             if subkey.is_empty() { SearchControl::On } else { SearchControl::ToNextState }
         })?;

@@ -1,6 +1,6 @@
 //! A validated migration: which states it applies to, and their new names.
 
-use fogfun_core::admin::{Action, Migration};
+use fogfun_core::admin::{Action, Migration, ended};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::migration::MigrationStage;
 use fogfun_core::value::{TypeName, TypedValue};
@@ -63,6 +63,27 @@ impl MigrationPlan {
             return None;
         }
         windows::renamed(message, self.source.name.as_deref()?, self.target.as_ref()?.name.as_deref()?)
+    }
+
+    /// Renames or deletes the state `name` in the content of `_ended`. Returns `None` if no object has it.
+    pub(super) fn change_ended(&self, content: &[u8], name: &str) -> Option<Vec<u8>> {
+        let new_name = self.target.as_ref().and_then(|target| target.name.as_deref());
+        let mut changed = Vec::new();
+        let mut is_found = false;
+        for mut ended in ended::objects(content) {
+            if let Some(value) = ended.states.remove(name) {
+                ended.states.extend(new_name.map(|new_name| (new_name.into(), value)));
+                is_found = true;
+            }
+            for message in &mut ended.waiting {
+                if let Some(renamed) = self.rename_windows(&self.source.function_type, message) {
+                    *message = renamed;
+                    is_found = true;
+                }
+            }
+            changed.extend(ended.encode());
+        }
+        is_found.then_some(changed)
     }
 
     /// Which function types must not run during a stage of the migration; `None` if the migration only

@@ -6,6 +6,8 @@
 //! | `Prepare` | deletes the states to be replaced; readdresses timers; joins each id's two mailboxes |
 //! | `Move` | moves messages, dead letters and states to the new name, or deletes the states |
 //!
+//! A single state is also counted, renamed and deleted within the ended objects of its type.
+//!
 //! Messages can only be appended to a mailbox. So the messages of the new type are first appended to the
 //! earlier ones of the old type, and then all of them move to the new type. A stored message cannot be
 //! changed in place either. So if a state of time windows is renamed, each mailbox with one of their messages
@@ -19,7 +21,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::Action;
-use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::ended::{self, overtakes};
 use fogfun_core::connector::flink_move::{IS_MOVING, MovePhase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -94,6 +96,8 @@ enum SweepTask {
     MoveMessages(TypeRename),
     MoveDeadLetters(TypeRename),
     MoveStates,
+    /// Counts or changes the state with this name in the ended objects.
+    VisitEnded(String),
 }
 
 pub(super) enum StepOutcome {
@@ -122,6 +126,9 @@ struct StateEntry {
 impl MigrationSweep {
     pub(super) fn new(plan: MigrationPlan, stage: MigrationStage) -> Self {
         let mut tasks = VecDeque::new();
+        if stage != MigrationStage::Prepare {
+            tasks.extend(plan.source.name.clone().map(SweepTask::VisitEnded));
+        }
         match stage {
             MigrationStage::Check => tasks.push_back(SweepTask::Count),
             MigrationStage::Prepare => {
@@ -193,6 +200,7 @@ impl MigrationSweep {
             Some(SweepTask::MoveMessages(renaming)) => self.move_messages(context, &renaming)?,
             Some(SweepTask::MoveDeadLetters(renaming)) => self.move_dead_letters(context, &renaming)?,
             Some(SweepTask::MoveStates) => self.move_states(context)?,
+            Some(SweepTask::VisitEnded(name)) => self.visit_ended(context, &name)?,
         };
         // A read skips a group that it finds damaged, and that group stays stopped until the next start.
         context.require_sound_storage()?;
@@ -269,6 +277,28 @@ impl MigrationSweep {
                 context.change(&address, target.name_for(&name), Change::Put { subkey, value });
             }
             self.written = context.epochs.working();
+        }
+        Ok(self.go_on(next))
+    }
+
+    fn visit_ended(
+        &mut self,
+        context: &mut MigrationContext<'_, impl BaseRead>,
+        name: &str,
+    ) -> Result<TaskProgress, TaskError> {
+        let scope = StateScope { name: Some(ended::STATE.to_owned()), ..self.plan.source.clone() };
+        let (page, next) = context.read_states(&scope, &self.cursor)?;
+        for entry in page {
+            let Some(content) = self.plan.change_ended(&entry.value.value, name) else { continue };
+            // An id whose present object has the state is counted with that.
+            if !context.has_counterpart(&entry, &self.plan.source)? {
+                self.count_entry(&entry);
+            }
+            if self.stage == MigrationStage::Move {
+                let value = StateValue { value: content.into(), ..entry.value };
+                context.change(&entry.address, &entry.name, Change::Put { subkey: entry.subkey, value });
+                self.written = context.epochs.working();
+            }
         }
         Ok(self.go_on(next))
     }

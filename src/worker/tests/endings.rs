@@ -2,7 +2,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::PersistedTable;
-use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
+use fogfun_core::admin::{Action, AdminReply, AdminRequest, DeadLetterFilter, MIGRATION_ID, Migration};
 use fogfun_core::function::testing::FIRST_UNIX_MS;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::key::Key;
@@ -218,6 +218,32 @@ fn a_retained_report_stays_and_an_ended_object_publishes_no_field() {
     shop.play(&["add 5", "pay"]);
     assert_eq!(shop.0.heard_on("state/a"), ["", "paid"]);
     assert_eq!(shop.0.heard_on("cents/a"), ["0", ""]);
+}
+
+#[test]
+fn a_repeated_end_does_not_clear_a_retained_report() {
+    let mut shop = shop();
+    shop.play(&["add 5", "pay"]);
+    shop.play(&["end"]);
+    assert_eq!(shop.0.heard_on("state/a"), ["", "paid"]);
+}
+
+#[test]
+fn the_deletion_of_a_state_reaches_the_ended_objects() {
+    let mut shop = shop();
+    shop.play(&["add 5"]);
+    shop.play(&["slow", "end"]);
+
+    let migration =
+        Migration { function_type: "test/cart".into(), name: Some("cents".into()), action: Action::Delete };
+    shop.0.bench.ask(MIGRATION_ID, AdminRequest::Migrate { migration });
+    for _ in 0..100 {
+        shop.0.bench.pass_time(Duration::from_millis(1));
+        shop.0.live();
+    }
+
+    shop.0.bench.pass_time(HOUR);
+    assert_eq!(shop.play(&[]), ["1000"]);
 }
 
 #[test]

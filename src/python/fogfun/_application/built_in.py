@@ -48,13 +48,14 @@ def announce_controls(members: Members, instance: Any) -> None:
             field.announce(instance)
 
 
-def forget(members: Members, context: CallContext, token: str) -> None:
+def forget(members: Members, context: CallContext, token: str, *, clears_plain: bool = True) -> None:
     """Frees the id at once. What the call has published to a plain output stays on its topic."""
     context.written.update(dict.fromkeys(context.state_names))
     of_fields = [field.output for field in members.fields.values()]
     for output in members.own_outputs(context.address.id):
         shows_object = output in of_fields or output.entities()
-        context.sent.insert(len(context.sent) if shows_object else 0, clearing(output))
+        if shows_object or clears_plain:
+            context.sent.insert(len(context.sent) if shows_object else 0, clearing(output))
     context.sent.append((encode_timer, DelayedMessage(True, 0, None, token)))
 
 

@@ -98,11 +98,13 @@ def _begin(members: Members, context: CallContext) -> None:
     checksum = zlib.crc32(ended.encode(), zlib.crc32(others))
     ended.name = f"{round(context.unix_seconds * 1e6):x}-{checksum:x}"
     ended.calls_last = bool(members.last_method and ended.states)
+    # A repeated end must not clear what the `on_forget` of the first one has published.
+    is_repeat = bool(members.last_method) and not ended.states
     ended.asks_left = _ASKS + _ASKS_PER_MESSAGE * open_tickets(ended.questions())[1]
 
     follows_windows = not context.node_takes_window_stop and any(map(ended.states.get, members.windows))
     objects = _advance(members, context, ended, others, b"", follows_windows=follows_windows)
-    forget(members, context, END if objects else FORGET)
+    forget(members, context, END if objects else FORGET, clears_plain=not is_repeat)
     if objects != others:
         context.written[ENDED] = (ENDED_TYPE, True, objects)
 

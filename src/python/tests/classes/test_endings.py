@@ -160,6 +160,10 @@ class Endings(unittest.TestCase):
     def test_a_repeated_end_bills_nothing(self) -> None:
         self.assertEqual(Shop().play(["add 5", "end", "end"]), [5])
 
+    def test_a_repeated_end_does_not_clear_a_retained_bill(self) -> None:
+        shop = Shop(('bill", int)', 'bill", int, retain=True)'))
+        self.assertEqual(shop.play(["add 5", "end", "end"]), [None, 5])
+
     def test_a_retained_report_of_the_removing_call_stays(self) -> None:
         shop = Shop(("self.forget()", "self.state('paid')\n        self.forget()"))
         shop.play(["add 5", "end"])
