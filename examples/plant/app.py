@@ -15,7 +15,7 @@ from fogfun import App, Delivery, Failed, Field, Function, Output, ReducedWindow
 
 app = App("plant")
 
-MODELS = Path("models")
+MODELS = Path(os.environ.get("MODELS", "models"))
 HISTORY = 600
 BATCH = 25
 HOT_ABOVE = 90

@@ -293,7 +293,10 @@ def in_stable_order(items: Iterable[Any]) -> list[Any]:
 
 
 def fixed_tuple(items: list[Codec], cls: Any = tuple) -> Codec:
-    """`cls` may be a `NamedTuple`, whose trailing defaults complete a shorter row."""
+    """`cls` may be a `NamedTuple`, whose trailing defaults complete a shorter row.
+
+    It also reads a longer row, so that the code before an added item can come back.
+    """
     description = f"a tuple of {len(items)} values" if cls is tuple else f"a `{cls.__name__}`"
     make = tuple if cls is tuple else partial(tuple.__new__, cls)
     defaults = list(getattr(cls, "_field_defaults", {}).values())
@@ -308,6 +311,8 @@ def fixed_tuple(items: list[Codec], cls: Any = tuple) -> Codec:
     def load(plain: Any) -> Any:
         if defaults and type(plain) is list and 0 < (missing := len(items) - len(plain)) <= len(defaults):
             plain = [*plain, *(dump(it) for dump, it in zip(dumps[-missing:], defaults[-missing:]))]
+        if cls is not tuple and type(plain) is list:
+            plain = plain[: len(items)]
         return make(each(loads, plain))
 
     def by_columns(functions: list[Convert], make_row: Convert, rows: Any) -> Iterable[Any]:

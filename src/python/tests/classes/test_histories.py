@@ -84,6 +84,12 @@ class Types(unittest.TestCase):
         city.reload(load(CARD, ("maxlen=60", "maxlen=2"), ("rpm: int", "rpm: int\n    bar: float = 1")))
         self.assertEqual(list(recent(city)), [(20, 68, 1), (20, 69, 1)])
 
+    def test_the_code_before_an_added_item_reads_the_longer_rows(self) -> None:
+        city = Harness(load(CARD, ("rpm: int", "rpm: int\n    bar: float = 1")))
+        city.publish("in/a", [20, 1, 3])
+        city.reload(load(CARD))
+        self.assertEqual(list(recent(city)), [(20, 1)])
+
     def test_they_are_arguments_results_and_answers(self) -> None:
         city = Harness(load(CARD))
         city.publish("in/a", [20, 1])
