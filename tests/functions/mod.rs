@@ -29,6 +29,7 @@ mod replay;
 mod replicas;
 mod rollout;
 mod rust;
+mod scenarios;
 mod schedules;
 mod sdks;
 mod stage;
