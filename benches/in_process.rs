@@ -316,7 +316,7 @@ fn fill(directory: &Path) -> u64 {
 }
 
 fn envelope() -> Envelope {
-    Envelope { caller: None, value: TypedValue::from(1_i64), headers: None }
+    Envelope::new(None, TypedValue::from(1_i64), None)
 }
 
 fn put_state(frame: &mut FrameBuilder, id: u64) {

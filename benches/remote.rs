@@ -271,7 +271,7 @@ fn bare_calls(port: u16) -> (f64, f64) {
         unknown_fields: Default::default(),
     };
     let argument = TypedValue::from("1234567890123");
-    let letter = Envelope { caller: None, value: argument, headers: None };
+    let letter = Envelope::new(None, argument, None);
     let body = encode_request(&target, [("count", Some(&state))].into_iter(), std::iter::once(&letter));
     let mut begin = None;
     let mut rate = 0.0;

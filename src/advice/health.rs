@@ -40,7 +40,7 @@ pub use faults::gets_copy;
 use faults::{check_faults, check_other_number, has_own};
 pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
@@ -78,6 +78,9 @@ pub struct Problem {
     pub halts: bool,
     /// What is wrong, as a sentence without a full stop. It may quote functions and devices.
     pub text: String,
+    /// The end of `text`, if it only names a line of code or an endpoint.
+    #[serde(skip)]
+    pub detail: Option<String>,
     /// What to do, in whole sentences.
     pub advice: &'static str,
     /// When the problem began, in Unix milliseconds, if that is known.
@@ -95,7 +98,28 @@ pub struct Problem {
 
 impl Problem {
     fn new(kind: AlarmKind, text: String, advice: &'static str) -> Self {
-        Self { kind, text, advice, halts: false, since_ms: None, link: None, command: None, connector: None }
+        Self {
+            kind,
+            text,
+            detail: None,
+            advice,
+            halts: false,
+            since_ms: None,
+            link: None,
+            command: None,
+            connector: None,
+        }
+    }
+
+    fn with_detail(self, detail: Option<String>) -> Self {
+        let Some(detail) = detail else { return self };
+        Self { text: format!("{} {detail}", self.text), detail: Some(detail), ..self }
+    }
+
+    /// Returns the text without its detail.
+    pub fn headline(&self) -> &str {
+        let headline = self.detail.as_ref().and_then(|detail| self.text.strip_suffix(detail));
+        headline.map_or(&self.text, str::trim_end)
     }
 
     fn halting(self) -> Self {
@@ -420,14 +444,10 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     }
 
     let reason = newest.map_or(kind, |newest| &newest.reason);
-    let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
-        Some(topic) if !is_function => short_with_remedy(&format!("{topic}: {reason}")),
-        _ => {
-            // Shortens only the cause of the failed call, in the middle, because its end may contain the
-            // remedy.
-            let failed = FailedCall::from(reason.to_owned());
-            FailedCall { cause: short_with_remedy(&failed.cause), ..failed }.cause_first()
-        }
+    let failure = newest.and_then(|newest| newest.failure.clone()).unwrap_or_else(|| Failure::new(reason));
+    let cause = match newest.and_then(|newest| newest.topic.as_ref()) {
+        Some(topic) if !is_function => format!("{topic}: {}", failure.cause),
+        _ => failure.cause,
     };
 
     let has_expired = kind == DeadLetterKind::Expired.as_str();
@@ -442,10 +462,11 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     } else {
         (format!("--id {of} --reason {kind}"), "letters".to_owned())
     };
-    let mut problem = Problem {
+    let problem = Problem {
         kind: AlarmKind::DeadLetter,
         halts,
-        text: followed_by(summary, &reason),
+        text: followed_by(summary, &short_with_remedy(&cause)),
+        detail: None,
         advice: match (halts, is_function) {
             (true, _) if has_expired => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, and \
@@ -481,7 +502,9 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
         command: Some(format!("fogfun dlq list {which}")),
         connector: None,
     };
+    let mut problem = problem.with_detail(failure.detail);
     if group.full == Some(FullGroup::Filling) {
+        problem.detail = None;
         problem.text.push_str(
             " (dead letters fill half of their share of storage; `base_bytes` in the board file raises it)",
         );
@@ -643,7 +666,13 @@ mod tests {
 
     fn group(of: &str, kind: &str, letters: u64, reason: &str, at_ms: u64) -> DeadLetterSummary {
         let topic = (!kind.is_empty()).then(|| "home/attic".to_owned());
-        let newest = NewestDeadLetter { id: "a b/c".to_owned(), topic, reason: reason.to_owned(), at_ms };
+        let newest = NewestDeadLetter {
+            id: "a b/c".to_owned(),
+            topic,
+            reason: reason.to_owned(),
+            failure: None,
+            at_ms,
+        };
         DeadLetterSummary {
             of: of.to_owned(),
             kind: kind.to_owned(),
@@ -906,7 +935,11 @@ mod tests {
         assert!(shortened.chars().count() < 400, "{shortened}");
 
         let call = "a/f/1 at http://b/f, attempt 3";
-        assert_eq!(text(&format!("{call}: {huge}")), format!("{shortened} ({call})"));
+        let mut letters = group("a/f", "", 1, &huge, 9_000);
+        letters.newest.as_mut().unwrap().failure = Some(Failure::new(&huge).with_detail(call));
+        let worker = WorkerStatus { dead_letter_piles: vec![letters], ..Default::default() };
+        let problem = judged(NodeStatus::default(), vec![worker]).problems.remove(0);
+        assert_eq!((problem.headline(), &problem.text), (&shortened[..], &format!("{shortened} ({call})")));
     }
 
     #[test]
@@ -940,7 +973,7 @@ mod tests {
         let endpoint = EndpointStatus {
             url: "http://b/f".to_owned(),
             down_since_ms: Some(0),
-            last_error: Some("a/f/1 at http://b/f, attempt 3: refused: no".to_owned().into()),
+            last_failure: Some(Failure::new("refused: no")),
             ..Default::default()
         };
         let worker = WorkerStatus {

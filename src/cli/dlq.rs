@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
-use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, ConnectorStatus, DeadLetterEntry, DeadLetterFilter, LETTER_BATCH_PAUSE, Status,
@@ -69,7 +68,7 @@ fn show_letter(show: DlqShow) -> Result<Exit, Failure> {
             ("id", letter.id.clone()),
             ("caller", letter.caller.clone().unwrap_or_default()),
             ("topic", letter.topic.clone().unwrap_or_default()),
-            ("reason", cause_first(&letter.reason)),
+            ("reason", letter.reason.clone()),
             ("kind of reason", letter.kind.clone()),
             ("attempts", letter.attempts.to_string()),
             ("at (runtime, ms)", letter.at_ms.to_string()),
@@ -262,7 +261,7 @@ fn row(letter: &DeadLetterEntry) -> Vec<String> {
         letter.id.clone(),
         letter.topic.clone().or_else(|| sender.map(|sender| format!("(from {sender})"))).unwrap_or_default(),
         letter.attempts.to_string(),
-        cause_first(&letter.reason),
+        letter.reason.clone(),
     ]
 }
 

@@ -185,7 +185,7 @@ fn judge(module: &Specification, result: &EgressResult) -> Answer {
         }));
     }
     if let Some(egress) = module.connectors().iter().find(|it| it.name().as_str() == result.egress) {
-        let envelope = Envelope { caller: Some(caller), value, headers: None };
+        let envelope = Envelope::new(Some(caller), value, None);
         egress.show(&OutgoingValue { envelope: &envelope, message_id: MessageId::NONE, has_room: true })?;
     }
     Ok(Value::Null)

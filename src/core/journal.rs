@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use crate::state::value::{Envelope, StateValue, cbor};
+use crate::state::value::{CallId, Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
 /// The duration of a segment of the call journal. Before an address's first call in each segment, the journal
@@ -77,9 +77,21 @@ pub struct RecordedCall {
     /// one.
     #[n(9)]
     pub unread: Option<String>,
-    /// Set if the call had one message, and that message is known to be a dead letter that was retried.
-    #[n(10)]
-    pub is_retry: Option<bool>,
+    // Field 10 is in stored journals, and must not be used again.
+    /// Set if the call has sent a message or set a timer. Those carry it as their `cause`.
+    #[n(11)]
+    pub id: Option<CallId>,
+    /// Set if few recent calls are of its sort. The journal keeps such a call when it leaves others out.
+    #[n(12)]
+    pub is_rare: Option<bool>,
+    /// The `detail` and the `site` of a failed attempt's [`Failure`](crate::admin::failure::Failure).
+    #[n(13)]
+    pub detail: Option<String>,
+    #[n(14)]
+    pub site: Option<u64>,
+    /// Only the first failure at a site has it, in each segment.
+    #[n(15)]
+    pub traceback: Option<String>,
 }
 
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
@@ -309,7 +321,11 @@ impl RecordedCall {
             skipped: None,
             refusal: Some(refusal),
             unread: None,
-            is_retry: None,
+            id: None,
+            is_rare: None,
+            detail: None,
+            site: None,
+            traceback: None,
         }
     }
 

@@ -192,7 +192,7 @@ fn take(
     };
     let argument = TypedValue::new(UNDECODED_TYPENAME, &bytes[..bytes.len().min(VALUE_BYTES_DEFAULT)]);
     worker.dead_letter(
-        Envelope { caller: None, value: argument, headers: None },
+        Envelope::new(None, argument, None),
         DeadLetterReason::new(DeadLetterKind::NotParcel, refusal),
     );
 }

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::function::{AsyncOperation, FunctionError, panicked};
 use fogfun_core::remote::call::{AttemptFailureKind, CallAttempt, CallKind, CallNumber, CallOutcome};
@@ -109,7 +110,8 @@ pub(crate) async fn run_operation(
 fn outcome_of_operation(result: Result<TypedValue, FunctionError>) -> DeliveryOutcome {
     let Err(error) = result else { return DeliveryOutcome::Returned };
     let text = printable(error.to_string().as_bytes());
-    if error.is_terminal() { DeliveryOutcome::Refused(text) } else { DeliveryOutcome::Failed(text) }
+    let failure = Failure::new(text);
+    if error.is_terminal() { DeliveryOutcome::Refused(failure) } else { DeliveryOutcome::Failed(failure) }
 }
 
 /// Invokes a function type that has no state, with one message. Returns the outcome, and the endpoint's
@@ -133,7 +135,7 @@ pub(crate) async fn call_program<'a>(
 
     let recipient = RecipientKind::Program;
     let extension = recipient.extension(application.named_zone().as_ref());
-    let message = Envelope { caller: None, value: argument, headers: None };
+    let message = Envelope::new(None, argument, None);
     let call = CallAttempt {
         number: CallNumber(0),
         endpoint,
@@ -162,13 +164,13 @@ pub(crate) fn reply_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Result<Byt
 fn outcome_of(outcome: &CallOutcome, retry: &RetryPolicy) -> DeliveryOutcome {
     let reply = match reply_in(outcome, retry) {
         Ok(reply) => reply,
-        Err(text) => return DeliveryOutcome::Failed(text),
+        Err(text) => return DeliveryOutcome::Failed(Failure::new(text)),
     };
     match BatchStop::read(&reply, 1) {
         Ok(None) => DeliveryOutcome::Returned,
         Ok(Some(BatchStop { error, cause: StopCause::Rejection, .. })) => DeliveryOutcome::Refused(error),
         Ok(Some(BatchStop { error, .. })) => DeliveryOutcome::Failed(error),
-        Err(error) => DeliveryOutcome::Failed(error.to_string()),
+        Err(error) => DeliveryOutcome::Failed(Failure::new(error.to_string())),
     }
 }
 

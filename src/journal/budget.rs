@@ -11,7 +11,8 @@
 //! | 90 % | a 625th |
 //!
 //! An address's calls are omitted for the rest of the journal's 15-minute segment, so its next recorded call
-//! follows a new baseline (a snapshot of its states). A gap entry records the omission.
+//! follows a new baseline (a snapshot of its states). A gap entry records the omission. A rare call stays
+//! until the bucket is almost full, and the gap is repeated after it.
 
 use std::collections::HashMap;
 
@@ -24,6 +25,9 @@ use super::files::{DAY_MS, JournalFile};
 /// The most addresses whose use of the journal's budget is tracked (400 KB). Beyond this, all counts are
 /// reset.
 const ADDRESSES_MAX: usize = 14_000;
+
+/// The bucket takes rare calls until this part of it is filled. The rest is for the entries of gaps.
+const RARE_LEVEL_MAX: f64 = 0.98;
 
 pub(super) struct WriteBudget {
     bytes_a_day: f64,
@@ -80,16 +84,23 @@ impl WriteBudget {
             };
             let level = self.level + kept.len() as f64 * self.compression;
             let room = 2.0 * (1.0 - level / self.capacity()).max(0.0);
+            let is_rare = matches!(&entry.event, JournalEvent::Call(call) if call.is_rare.is_some());
+            let must_stay = is_rare && level < RARE_LEVEL_MAX * self.capacity();
             let share = self.shares.entry(hash(address)).or_default();
-            if entry.runtime_ms() < share.left_out_until_ms {
-                continue;
-            }
-            let before = kept.len();
-            if share.bytes > level * room.powi(4) && room < 1.0 {
+            if share.bytes > level * room.powi(4)
+                && room < 1.0
+                && entry.runtime_ms() >= share.left_out_until_ms
+            {
                 share.left_out_until_ms = (entry.runtime_ms() / SEGMENT_MS + 1) * SEGMENT_MS;
                 gap(&entry, address, share.left_out_until_ms).append_to(&mut kept);
-            } else {
+            }
+
+            let before = kept.len();
+            if entry.runtime_ms() >= share.left_out_until_ms {
                 entry.append_to(&mut kept);
+            } else if must_stay {
+                entry.append_to(&mut kept);
+                gap(&entry, address, share.left_out_until_ms).append_to(&mut kept);
             }
             share.bytes += (kept.len() - before) as f64 * self.compression;
         }

@@ -3,15 +3,16 @@
 //!
 //! A chart has a point wherever the value changes: by a write, by an expiry, or by the removal of the object.
 //! A field that is not stored has its default, as long as its object exists. All charts end at the newest
-//! call, or at a later expiry.
+//! call, or at a later expiry. They begin at the oldest call, with the values of the writes before it, or
+//! else of the baseline.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fogfun_core::admin::objects::Kind;
-use fogfun_core::admin::{AdminValue, IdCalls, Point, Series, Step, Steps};
+use fogfun_core::admin::{AdminValue, IdCalls, Point, Series, Step, Steps, ended};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{
-    EARLIER_VALUES_MAX, JournalEntry, JournalGap, RecordedCall, RecordedEffect, StateBaseline,
+    EARLIER_VALUES_MAX, JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedEffect,
 };
 use fogfun_core::value::{Builtin, Value as _};
 
@@ -27,10 +28,10 @@ const UNCHARTED_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 128;
 
 pub(super) struct ChartBuilder {
-    /// The times of the newest and the oldest call so far.
+    /// The time of the newest call.
     newest_ms: Option<u64>,
-    oldest_ms: u64,
-    oldest_runtime_us: u64,
+    /// `None` before the first call.
+    beginning: Option<ChartBeginning>,
     /// The time of the oldest call so far that has stored a state. It re-creates a removed object.
     stored_ms: Option<u64>,
     /// The runtime time up to which the journal has all writes of the states that are not in `states` yet.
@@ -38,6 +39,24 @@ pub(super) struct ChartBuilder {
     states: Vec<ChartedState>,
     uncharted: BTreeSet<String>,
     gaps: GapCollector,
+}
+
+/// The oldest call so far, and what the entries before it say about its object.
+struct ChartBeginning {
+    time: EntryTime,
+    known_until_ms: u64,
+    /// The last earlier write of each state. `None` is a delete.
+    values: BTreeMap<String, Option<StateValue>>,
+    /// Whether the object is known to have existed, so that its other fields had their defaults.
+    exists: bool,
+    /// Whether a baseline, a removal or a gap has ended the search for earlier writes.
+    is_complete: bool,
+}
+
+#[derive(Clone, Copy)]
+struct EntryTime {
+    unix_ms: u64,
+    runtime_ms: u64,
 }
 
 struct ChartedState {
@@ -48,6 +67,8 @@ struct ChartedState {
     earlier: Option<ChartValue>,
     /// Set if the state may have had another value before this time, because an unseen write has expired.
     earlier_since_ms: Option<u64>,
+    /// Whether the oldest write so far found no stored value.
+    was_absent: bool,
     /// The next older write has expired if its expiry is not after this runtime time.
     absent_at_ms: u64,
 }
@@ -74,8 +95,7 @@ impl ChartBuilder {
     pub(super) fn new(until_runtime_ms: u64) -> Self {
         Self {
             newest_ms: None,
-            oldest_ms: 0,
-            oldest_runtime_us: 0,
+            beginning: None,
             stored_ms: None,
             known_until_ms: until_runtime_ms,
             states: Vec::new(),
@@ -88,32 +108,53 @@ impl ChartBuilder {
     pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap) {
         self.known_until_ms = 0;
         self.gaps.add(from_unix_ms, gap, 0);
+        if let Some(beginning) = &mut self.beginning {
+            beginning.is_complete = true;
+        }
     }
 
-    /// Handles a snapshot of the states. If the oldest call so far found none, the object did not exist yet.
-    pub(super) fn add_baseline(&mut self, entry: &JournalEntry, baseline: &StateBaseline) {
-        let is_empty = baseline.states.as_ref().is_some_and(Vec::is_empty);
-        let precedes_oldest_call = entry.runtime_us == self.oldest_runtime_us;
-        if is_empty
-            && precedes_oldest_call
-            && let Some(created_ms) = self.stored_ms
-        {
-            for state in self.states.iter_mut().filter(|state| state.skips_default(created_ms)) {
-                state.earlier = None;
+    pub(super) fn lacks_first_values(&self) -> bool {
+        self.beginning.as_ref().is_some_and(|beginning| !beginning.is_complete)
+    }
+
+    /// Takes the next older baseline, or a call before the charted period.
+    pub(super) fn add_earlier(&mut self, entry: &JournalEntry, fields: &[DeclaredField]) {
+        let Some(beginning) = self.beginning.as_mut().filter(|beginning| !beginning.is_complete) else {
+            return;
+        };
+        match &entry.event {
+            JournalEvent::Call(call) if is_removal(call, fields) => beginning.is_complete = true,
+            JournalEvent::Call(call) => {
+                for write in last_writes(call, fields) {
+                    beginning.add(write.name, write.after);
+                }
             }
+            JournalEvent::Baseline(baseline) => {
+                for state in baseline.states.iter().flatten().filter(|state| state.subkey.is_empty()) {
+                    beginning.add(&state.name, Some(&state.value));
+                }
+                beginning.is_complete = true;
+            }
+            JournalEvent::Gap(_) => {}
         }
     }
 
     /// Adds the next older call. `fields` are those of its class.
     pub(super) fn add(&mut self, entry: &JournalEntry, call: &RecordedCall, fields: &[DeclaredField]) {
         self.newest_ms.get_or_insert(entry.unix_ms);
-        self.oldest_ms = entry.unix_ms;
-        self.oldest_runtime_us = entry.runtime_us;
+        let time = EntryTime { unix_ms: entry.unix_ms, runtime_ms: entry.runtime_ms() };
+        self.beginning = Some(ChartBeginning {
+            time,
+            known_until_ms: self.known_until_ms,
+            values: BTreeMap::new(),
+            exists: false,
+            is_complete: false,
+        });
 
         let writes = last_writes(call, fields);
         let is_removal = is_removal(call, fields);
         for write in &writes {
-            self.add_write(entry, write, is_removal);
+            self.add_write(time, write, is_removal);
         }
 
         if is_removal {
@@ -123,8 +164,8 @@ impl ChartBuilder {
         }
     }
 
-    fn add_write(&mut self, entry: &JournalEntry, write: &StateWrite<'_>, is_removal: bool) {
-        let end_ms = self.newest_ms.unwrap_or(entry.unix_ms);
+    fn add_write(&mut self, time: EntryTime, write: &StateWrite<'_>, is_removal: bool) {
+        let end_ms = self.newest_ms.unwrap_or(time.unix_ms);
         let stored_ms = self.stored_ms;
         let Some(state) = self.state_of(write) else { return };
         let kind = state.kind;
@@ -132,7 +173,7 @@ impl ChartBuilder {
 
         let expires_at_ms = write.after.and_then(|after| after.expires_at_ms);
         if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms <= state.absent_at_ms) {
-            let unix_ms = entry.unix_ms + at_ms.saturating_sub(entry.runtime_ms());
+            let unix_ms = time.unix_ms + at_ms.saturating_sub(time.runtime_ms);
             state.add_change(ChartPoint { unix_ms, value: value(None) }, Some(value(write.after)), end_ms);
         }
         if is_removal
@@ -144,11 +185,12 @@ impl ChartBuilder {
 
         let after = if is_removal { ChartValue::Absent } else { value(write.after) };
         let before = write.is_before_known.then(|| value(write.before));
-        state.add_change(ChartPoint { unix_ms: entry.unix_ms, value: after }, before, end_ms);
+        state.add_change(ChartPoint { unix_ms: time.unix_ms, value: after }, before, end_ms);
 
         let was_absent = write.is_before_known && write.before.is_none();
-        state.absent_at_ms = if was_absent { entry.runtime_ms() } else { 0 };
-        state.earlier_since_ms = (was_absent && expires_at_ms.is_some()).then_some(entry.unix_ms);
+        state.was_absent = was_absent;
+        state.absent_at_ms = if was_absent { time.runtime_ms } else { 0 };
+        state.earlier_since_ms = (was_absent && expires_at_ms.is_some()).then_some(time.unix_ms);
     }
 
     /// Finds or adds the chart of a written state. Returns `None` if the state gets no chart.
@@ -170,16 +212,50 @@ impl ChartBuilder {
             line: ChartLine::default(),
             earlier: None,
             earlier_since_ms: None,
+            was_absent: false,
             absent_at_ms: self.known_until_ms,
         });
         self.states.last_mut()
     }
 
+    /// Begins each chart that does not know its first value with the one from before the period.
+    fn add_first_values(&mut self, beginning: &ChartBeginning, fields: &[DeclaredField]) {
+        self.known_until_ms = beginning.known_until_ms;
+        for (name, value) in &beginning.values {
+            let is_alive = value.as_ref().is_some_and(|value| !value.is_expired(beginning.time.runtime_ms));
+            let expires = value.as_ref().is_some_and(|value| value.expires_at_ms.is_some());
+            let state = self.states.iter().find(|state| state.name == *name);
+            if is_alive && state.is_none_or(|state| state.earlier.is_none() || state.was_absent && expires) {
+                let field = fields.iter().find(|field| field.state == *name);
+                let write =
+                    StateWrite { name, field, before: None, is_before_known: false, after: value.as_ref() };
+                self.add_write(beginning.time, &write, false);
+            }
+        }
+        if beginning.exists {
+            return;
+        }
+
+        // A default begins with the call that created the object.
+        for state in self.states.iter_mut().filter(|state| state.was_absent) {
+            match self.stored_ms.filter(|created_ms| !state.skips_default(*created_ms)) {
+                Some(created_ms) => state.earlier_since_ms = state.earlier_since_ms.or(Some(created_ms)),
+                None => state.earlier = None,
+            }
+        }
+    }
+
     /// Puts the charts into the reply.
-    pub(super) fn finish(self, found: &mut IdCalls) {
+    pub(super) fn finish(mut self, fields: &[DeclaredField], found: &mut IdCalls) {
+        let mut oldest_ms = 0;
+        if let Some(beginning) = self.beginning.take() {
+            oldest_ms = beginning.time.unix_ms;
+            self.add_first_values(&beginning, fields);
+        }
+
         for ChartedState { name, kind, mut line, earlier, earlier_since_ms, .. } in self.states {
             if let Some(value) = earlier {
-                line.add(ChartPoint { unix_ms: earlier_since_ms.unwrap_or(self.oldest_ms), value });
+                line.add(ChartPoint { unix_ms: earlier_since_ms.unwrap_or(oldest_ms), value });
             }
             let points = line.finish().into_iter();
             match kind {
@@ -193,6 +269,16 @@ impl ChartBuilder {
         }
         found.uncharted = self.uncharted.into_iter().collect();
         found.chart_gaps = self.gaps.found;
+    }
+}
+
+impl ChartBeginning {
+    /// Takes the next older write.
+    fn add(&mut self, name: &str, value: Option<&StateValue>) {
+        self.exists |= value.is_some_and(|value| value.typename != ended::TYPENAME);
+        if !self.values.contains_key(name) {
+            self.values.insert(name.to_owned(), value.cloned());
+        }
     }
 }
 

@@ -32,6 +32,7 @@ pub mod recording;
 mod search;
 mod shown_call;
 mod timeline;
+mod tracebacks;
 mod writer;
 
 use std::collections::VecDeque;

@@ -7,7 +7,7 @@ use fogfun_core::journal::{JournalEntry, JournalEvent, JournalGap, RecordedCall,
 use fogfun_core::value::Address;
 
 use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
-use super::causes::{CauseSearch, sending_function};
+use super::causes::{CauseSearch, has_unknown_cause};
 use super::changes::changes_state;
 use super::charts::ChartBuilder;
 use super::declared_fields::DeclaredFields;
@@ -16,6 +16,7 @@ use super::files::JournalFile;
 use super::gaps::GapCollector;
 use super::shown_call::{CallFormatter, has_text, is_named, searched};
 use super::timeline::{ContinuousSection, IN_MEMORY, QueriedTimeRanges, SectionIndex};
+use super::tracebacks::TracebackSearch;
 
 /// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
 /// loop needs to encode the reply.
@@ -38,6 +39,9 @@ pub(super) struct Search {
     /// The time, on the node's monotonic clock, of the call at which the reply's list has ended.
     left_out_ms: Option<u64>,
     causes: CauseSearch,
+    tracebacks: TracebackSearch,
+    /// The block after the current one. Each worker hands over a whole epoch at once, so it may have a cause.
+    later_block: Option<Block>,
     /// The header and the wanted times of the block that was read last. The search reads backwards, so that
     /// block is later than the current one.
     later: Option<(BlockHeader, QueriedTimeRanges)>,
@@ -77,6 +81,8 @@ impl Search {
             gaps: GapCollector::default(),
             left_out_ms: None,
             causes: CauseSearch::default(),
+            tracebacks: TracebackSearch::default(),
+            later_block: None,
             later: None,
             has_reached_span: false,
         }
@@ -143,13 +149,11 @@ impl Search {
             match sections(file.number) {
                 Some(sections) if !self.looks_back() && sections.iter().all(|it| it.overlap().is_none()) => {
                     sections.iter().rev().for_each(|it| self.pass(it.first, it.last, &it.wanted));
-                    self.causes.reset();
                     unread_file = Some(file);
                 }
                 sections => {
-                    // The search for causes may need the calls that follow the queried period.
                     if let Some(later) = unread_file.take() {
-                        later.blocks().iter().rev().for_each(|block| self.causes.skip(block));
+                        self.later_block = later.blocks().into_iter().next();
                     }
                     self.read_file(&file.blocks(), sections);
                 }
@@ -174,9 +178,12 @@ impl Search {
         found.since_ms =
             since_unix_ms.map(|since| found.now_ms.saturating_sub(now_unix_ms.saturating_sub(since)));
         if let Some(charts) = charts {
-            charts.finish(&mut found);
+            charts.finish(self.declared_fields.of_type(present_type(&self.function_types)), &mut found);
         }
         found.gaps = gaps.found;
+        for call in &mut found.calls {
+            call.has_unknown_cause = has_unknown_cause(call);
+        }
         let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
         for expiry in expiries.map(|it| it.found).unwrap_or_default() {
             let has_text =
@@ -200,9 +207,14 @@ impl Search {
         !self.found.has_more || self.charts.is_some() && self.query.since_unix_ms.is_some()
     }
 
-    /// Whether the search must read entries older than the wanted calls, to find causes or expiries.
+    /// Whether the search must read entries older than the wanted calls, to find causes, tracebacks or
+    /// earlier states.
     fn looks_back(&self) -> bool {
-        self.causes.is_open() || self.looks_for_expiries()
+        self.causes.is_open() || self.tracebacks.is_open() || self.looks_for_states()
+    }
+
+    fn looks_for_states(&self) -> bool {
+        self.looks_for_expiries() || self.charts.as_ref().is_some_and(ChartBuilder::lacks_first_values)
     }
 
     fn looks_for_expiries(&self) -> bool {
@@ -230,7 +242,6 @@ impl Search {
             self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
         }
         if let Some(JournalEntry { unix_ms, event: JournalEvent::Gap(gap), .. }) = last.gap_before(&later) {
-            self.causes.reset();
             self.take_gap(unix_ms, &gap, if is_in_span { &QueriedTimeRanges::ALL } else { wanted });
         }
     }
@@ -239,35 +250,41 @@ impl Search {
         self.pass(block.head, block.head, wanted);
         let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
-        let may_match = (is_in_span || self.looks_for_expiries())
+        let may_match = (is_in_span || self.looks_for_states())
             && self.id.as_ref().is_none_or(|id| block.may_have(id))
             && self.asks_for_type(|name| block.may_have(name));
-        let may_have_cause = self.causes.needs(block);
-        if !may_match && !may_have_cause {
-            return self.causes.skip(block);
+        let later_block = self.later_block.replace(block.clone());
+        if !may_match && !self.causes.needs(block) && !self.tracebacks.needs(block) {
+            return;
         }
 
-        // Whether a call is listed must not matter here, or its cause would depend on the search's text.
         let entries = block.sorted_entries();
-        let needs_causes = !self.found.has_more && entries.iter().any(|entry| self.has_cause(entry));
-
         // If a call's time is far from that of its block, the wall clock was set between the call and its
         // commit.
         let BlockHeader { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
-        let mut listed = vec![None; entries.len()];
         for (index, entry) in entries.iter().enumerate().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
-            listed[index] = self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
-            if let Some(position) = listed[index] {
+            let listed = self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
+            if let Some((position, call)) = listed.zip(shown_call(entry)) {
                 self.found.calls[position].rank = rank(entry, &entries[index + 1..]);
+                self.causes.add_listed(call, position);
+            }
+            if let Some((traceback, positions)) = self.tracebacks.take(entry, listed) {
+                self.add_traceback(traceback, &positions);
             }
         }
 
-        if may_have_cause || needs_causes {
-            self.add_causes(&entries, &listed);
-        } else {
-            self.causes.skip(block);
+        self.add_causes(&entries);
+        if let Some(later) = later_block.filter(|later| self.causes.needs(later)) {
+            // A chain may go back and forth between the two blocks.
+            let mut both = [entries.clone(), later.entries()].concat();
+            both.sort_by_key(|entry| entry.runtime_us);
+            self.add_causes(&both);
+        }
+        if let Some(newest) = entries.last().filter(|newest| newest.runtime_us > 0) {
+            self.causes.pass(newest.runtime_ms());
+            self.tracebacks.pass(newest.runtime_ms());
         }
     }
 
@@ -276,15 +293,15 @@ impl Search {
         let mut position = None;
         if let JournalEvent::Gap(gap) = &entry.event {
             self.take_gap(entry.unix_ms, gap, wanted);
-        } else if let JournalEvent::Baseline(baseline) = &entry.event
-            && self.is_asked(&baseline.address)
-            && let Some(charts) = &mut self.charts
-        {
-            charts.add_baseline(entry, baseline);
         } else if let Some(call) = shown_call(entry)
+            && self.wants_calls()
             && wanted.contains(entry.unix_ms)
         {
             position = self.add_if_wanted(entry, call);
+        } else if entry.address().is_some_and(|address| self.is_asked(address))
+            && let Some(charts) = &mut self.charts
+        {
+            charts.add_earlier(entry, self.declared_fields.of_type(present_type(&self.function_types)));
         }
 
         if self.looks_for_expiries()
@@ -331,7 +348,7 @@ impl Search {
     fn add_if_wanted(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Option<usize> {
         let is_early_enough =
             self.query.until_runtime_ms.is_none_or(|until_ms| entry.runtime_ms() <= until_ms);
-        if !(self.wants_calls() && is_early_enough && self.is_asked(&call.address)) {
+        if !(is_early_enough && self.is_asked(&call.address)) {
             return None;
         }
         if let Some(charts) = &mut self.charts {
@@ -372,27 +389,35 @@ impl Search {
         self.left_out_ms = Some(entry.runtime_ms());
     }
 
-    /// Whether the entry is a call that was asked for, and another call has sent its message.
-    fn has_cause(&self, entry: &JournalEntry) -> bool {
-        let JournalEvent::Call(call) = &entry.event else { return false };
-        self.is_asked(&call.address)
-            && call.messages.iter().any(|message| sending_function(message).is_some())
-    }
-
-    /// Adds the calls of one block to the causes of the listed calls. `listed` has the position of each entry
-    /// in the results.
-    fn add_causes(&mut self, entries: &[JournalEntry], listed: &[Option<usize>]) {
-        self.causes.catch_up();
-        for (index, entry) in entries.iter().enumerate().rev() {
-            for position in self.causes.take(entry, listed[index]) {
-                if self.shown.bytes <= 2 * VALUE_BYTES_MAX
-                    && let Some(mut cause) =
-                        shown_call(entry).and_then(|call| self.shown.message(entry, call))
-                {
-                    cause.rank = rank(entry, &entries[index + 1..]);
-                    self.found.calls[position].causes.push(cause);
+    /// Adds those of the sorted entries that have caused a listed call to its causes.
+    fn add_causes(&mut self, entries: &[JournalEntry]) {
+        // Calls of one microsecond are in no certain order, so a cause may follow its effect.
+        let mut has_found = true;
+        while std::mem::take(&mut has_found) && self.causes.is_open() {
+            for (index, entry) in entries.iter().enumerate().rev() {
+                for chain in self.causes.take(entry) {
+                    has_found = true;
+                    self.add_cause(chain.position, entry, &entries[index + 1..]);
                 }
             }
+        }
+    }
+
+    fn add_traceback(&mut self, traceback: &str, positions: &[usize]) {
+        for position in positions {
+            if self.shown.bytes <= 2 * VALUE_BYTES_MAX {
+                self.shown.bytes += traceback.len();
+                self.found.calls[*position].traceback = Some(traceback.to_owned());
+            }
+        }
+    }
+
+    fn add_cause(&mut self, position: usize, entry: &JournalEntry, later: &[JournalEntry]) {
+        if self.shown.bytes <= 2 * VALUE_BYTES_MAX
+            && let Some(mut cause) = shown_call(entry).and_then(|call| self.shown.message(entry, call))
+        {
+            cause.rank = rank(entry, later);
+            self.found.calls[position].causes.push(cause);
         }
     }
 }

@@ -41,11 +41,11 @@ impl CallFormatter {
         let mut shown = self.message(entry, call)?;
         if call.messages.len() > 1 {
             shown.batch = call.messages.iter().take(SHOWN_MAX).map(|it| self.typed(&it.value)).collect();
-            shown.batch_size = u32::try_from(call.messages.len()).ok();
         }
         if let RecordedOutcome::Failed(reason) = &call.outcome {
             let field = if call.refusal.is_some() { &mut shown.refused } else { &mut shown.failed };
             *field = Some(AdminValue::beginning(reason).to_owned());
+            shown.detail.clone_from(&call.detail);
         }
         shown.skipped = call.skipped.as_deref().map(|reason| AdminValue::beginning(reason).to_owned());
         shown.unread = call.unread.as_deref().map(|reason| AdminValue::beginning(reason).to_owned());
@@ -76,6 +76,7 @@ impl CallFormatter {
             schedule: message.schedule().map(|name| AdminValue::beginning(name).to_owned()),
             is_timer: call.is_timer,
             value: self.typed(&message.value),
+            batch_size: u32::try_from(call.messages.len()).ok().filter(|size| *size > 1),
             took_us: call.took_us,
             attempt: call.attempt,
             ..CallEntry::default()
@@ -183,10 +184,10 @@ fn field_bytes(FieldChange { path, before, after }: &FieldChange) -> usize {
     path.len() + before.iter().chain(after).map(String::len).sum::<usize>()
 }
 
-/// Normalises a text for searching (lower case, no whitespace or quotes), so that text copied from `why`
-/// matches JSON however a device formats it.
+/// Normalises a text for searching (lower case, without whitespace and the signs around names and values),
+/// so that text copied from `why` or the page matches however a device formats its JSON.
 pub(super) fn searched(text: &str) -> String {
-    text.to_lowercase().replace([' ', '\n', '\r', '\t', '"'], "")
+    text.to_lowercase().replace([' ', '\n', '\r', '\t', '"', ':', '=', '{', '}', '(', ')'], "")
 }
 
 /// Whether `wanted`, which has been passed through [`searched`], is the address with or without its
@@ -227,7 +228,7 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str, declared_fields: &Decl
             let is_on_page = |declared: &DeclaredField| {
                 let name = &declared.name;
                 let [before, after] = [old_text, new_text].map(|text| declared.label(text));
-                is_in_change(name, before, after) || is_row_of_page(wanted, name, before, after)
+                is_in_change(name, before, after)
             };
             // Parsing both values as JSON is slow, so compare fields only if the text has a path or an arrow.
             let is_found = is_in_change(name, old_text, new_text)
@@ -246,18 +247,11 @@ pub(super) fn has_text(call: &RecordedCall, wanted: &str, declared_fields: &Decl
 
     let word = if call.refusal.is_some() { "refused" } else { "failed" };
     matches!(&call.outcome, RecordedOutcome::Failed(reason) if is_in(word, reason))
+        || call.detail.as_ref().is_some_and(|detail| is_in("", detail))
         || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))
         || call.unread.as_ref().is_some_and(|reason| is_in("not read", reason))
         || call.messages.iter().any(is_in_message)
         || call.effects().iter().enumerate().any(is_in_effect)
-}
-
-/// Whether `wanted` is a change as the page writes it, without a colon: `power yes` or `power no → yes`.
-fn is_row_of_page(wanted: &str, name: &str, before: Option<&str>, after: Option<&str>) -> bool {
-    let Some(values) = wanted.strip_prefix(&searched(name)) else { return false };
-    let [before, after] = [before, after].map(Option::unwrap_or_default);
-    let row = if values.contains('→') { format!("{before} → {after}") } else { after.to_owned() };
-    searched(&row).starts_with(values)
 }
 
 fn method_of(message: &Envelope) -> Option<&str> {

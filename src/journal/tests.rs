@@ -32,7 +32,7 @@ fn address(id: &str) -> Address {
 fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<RecordedEffect>) -> Vec<u8> {
     let call = RecordedCall {
         address: address(id),
-        messages: vec![Envelope { caller: from.map(address), value: text.into(), headers: None }],
+        messages: vec![Envelope::new(from.map(address), text.into(), None)],
         is_timer: false,
         unix_us: vec![0],
         took_us: None,
@@ -41,7 +41,11 @@ fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Reco
         skipped: None,
         refusal: None,
         unread: None,
-        is_retry: None,
+        id: None,
+        is_rare: None,
+        detail: None,
+        site: None,
+        traceback: None,
     };
     let mut bytes = Vec::new();
     JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: JournalEvent::Call(call) }
@@ -198,12 +202,14 @@ fn a_search_selects_by_time_and_text() {
 
 #[test]
 fn a_call_is_followed_back_through_timers_and_messages_to_its_record() {
+    use causes::caused;
+
     let data = stored(vec![
-        call(0, None, "door", "open", sends("hall", "opened", None)),
-        call(1, Some("door"), "hall", "opened", sends("x", "off", Some(3_000_000))),
-        call(2, None, "hall", "a timer that is not due yet", sends("x", "off", Some(3_000_000))),
+        caused(&call(0, None, "door", "open", sends("hall", "opened", None)), 0, None),
+        caused(&call(1, Some("door"), "hall", "opened", sends("x", "off", Some(3_000_000))), 1, Some(0)),
+        caused(&call(2, None, "hall", "a later timer", sends("x", "off", Some(3_000_000))), 2, None),
         call(3, None, "door", "closed", Vec::new()),
-        call(4, Some("hall"), "x", "off", Vec::new()),
+        caused(&call(4, Some("hall"), "x", "off", Vec::new()), 4, Some(1)),
     ]);
     let found = search(&data, None, CallQuery { since_unix_ms: Some(4_000), ..CallQuery::default() });
     let causes: Vec<_> = found.calls[0].causes.iter().map(|cause| (cause.at_ms, cause.id.as_str())).collect();
@@ -363,6 +369,33 @@ fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
     assert!((1..72).contains(&plug.calls.len()), "{}", plug.calls.len());
     let names_plug = |cause: &str| cause.trim_start_matches("the function ").starts_with("a/f/plug3 ");
     assert!(!plug.gaps.is_empty() && gaps(&plug).iter().all(|cause| names_plug(cause)));
+}
+
+#[test]
+fn the_rare_calls_of_a_busy_id_stay_all_day_within_the_bound() {
+    const BYTES_MAX: u64 = 2 * 1024 * 1024;
+    let data = Data::new();
+    let writer = begin(&data, BYTES_MAX, 1);
+    let mut random = fastrand::Rng::with_seed(1);
+    let alarm =
+        causes::changed(&call(0, None, "door", "alarm!", Vec::new()), |call| call.is_rare = Some(true));
+    for round in 0..24 * 12 {
+        for _ in 0..10 {
+            let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(1_500).collect();
+            writer.append(&at_present(&data, &call(0, None, "door", &noise, Vec::new())));
+        }
+        if round % 6 == 2 {
+            writer.append(&at_present(&data, &alarm));
+        }
+        data.pass(SEGMENT_MS / 3);
+        writer.write_due();
+    }
+
+    assert!(writer.status().unwrap().stored_bytes <= BYTES_MAX / 2);
+    let alarms = CallQuery { calls_max: Some(1_000), text: Some("alarm!".into()), ..CallQuery::default() };
+    let door = search_for("door", &data, Some(&writer), alarms);
+    assert_eq!(door.calls.len(), 48);
+    assert!(!door.gaps.is_empty());
 }
 
 #[test]

@@ -420,7 +420,7 @@ impl Harness {
             let routed = inputs::record(&self.application, Some(session), &record.topic, &record.payload)?;
             self.messages.extend(inputs::without_repeats(routed, self.now_ms, &mut self.seen)?);
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
-            let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };
+            let envelope = Envelope::new(Some(sender.clone()), value, None);
             let (_, body) = config.show(&OutgoingValue {
                 envelope: &envelope,
                 message_id: MessageId::NONE,

@@ -543,7 +543,7 @@ fn accept(
         headers.push(TARGET, target.as_str().as_bytes());
         headers.push(ID, id.as_bytes());
         let argument = TypedValue::new(UNDECODED_TYPENAME, value.bytes().to_vec());
-        Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
+        Envelope::new(None, argument, Some(Arc::new(headers)))
     };
     let targets = std::slice::from_ref(target);
     let id = Some(id.into());

@@ -14,12 +14,12 @@ use super::workload::{CaseError, SimulationCase, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0x6d4e_b210_7bc9_a0a8),
-    (Workload::Counting, 2, 0xff8b_3dee_a5a5_2fdb),
-    (Workload::Counting, 3, 0xecc3_1d79_9521_0e68),
-    (Workload::Trees, 1, 0x7a70_0523_f847_1e85),
+    (Workload::Counting, 1, 0x6a9c_9318_93b4_1fed),
+    (Workload::Counting, 2, 0x9322_8ef4_2d97_19f3),
+    (Workload::Counting, 3, 0x9dfd_5434_f74b_7d8b),
+    (Workload::Trees, 1, 0x8505_998a_e005_8afe),
     (Workload::Trees, 2, 0xf66f_d972_7a2c_9cf0),
-    (Workload::Trees, 3, 0x8cbe_ecea_91a9_62ec),
+    (Workload::Trees, 3, 0x8974_0668_035c_e04b),
 ];
 
 /// Repeats the runs.

@@ -425,7 +425,7 @@ fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
     match judge(outcome, retry) {
         Ok(reply) => {
             let stop = BatchStop::read(&reply.body, u32::MAX).ok()??;
-            (stop.cause == StopCause::Failure).then_some(stop.error)
+            (stop.cause == StopCause::Failure).then(|| stop.error.to_string())
         }
         Err(failure) if failure.kind == AttemptFailureKind::TooLarge => None,
         Err(failure) => Some(failure.text),

@@ -4,7 +4,6 @@ use fogfun_advice::copies::{ReplicaSummary, computes, copies};
 use fogfun_advice::processes::servers;
 use fogfun_advice::value::{key, shown};
 use fogfun_core::admin::objects::{Choice, Declarations};
-use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, ClientEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind,
     GapEntry, IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
@@ -15,7 +14,6 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::columns::{self, UnitsByTopic};
-use super::headline;
 use super::{CurrentTime, cells};
 
 pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> Result<Value, ErrorResponse> {
@@ -287,8 +285,10 @@ fn call(call: &CallEntry) -> Value {
         "left_out": call.left_out,
         "took_us": call.took_us,
         "attempt": call.attempt,
-        "failed": call.failed,
-        "headline": call.failed.as_deref().map(|failed| headline::split(failed).0),
+        "failed": call.failure().map(|failure| failure.to_string()),
+        "headline": call.failed,
+        "traceback": call.traceback,
+        "has_unknown_cause": call.has_unknown_cause,
         "refused": call.refused,
         "skipped": call.skipped,
         "unread": call.unread,
@@ -332,20 +332,19 @@ fn letter(letter: &DeadLetterEntry, clock: CurrentTime) -> Value {
         "topic": letter.topic,
         "from": from(letter.caller.as_deref(), letter.topic.as_deref(), false),
         "value": shown(&letter.value),
-        "reason": cause_first(&letter.reason),
+        "reason": letter.reason,
         "at_ms": clock.wall(letter.at_ms),
         "attempts": letter.attempts,
     })
 }
 
 fn group(group: &DeadLetterGroup, clock: CurrentTime) -> Value {
-    let reason = cause_first(&group.reason);
-    let (headline, detail) = headline::split(&reason);
     json!({
         "key": group.key,
-        "reason": reason,
-        "headline": headline,
-        "detail": detail,
+        "reason": group.failure.to_string(),
+        "headline": group.failure.cause,
+        "detail": group.failure.detail,
+        "newest_id": group.newest_id,
         "kind": group.kind,
         "type": group.function_type,
         "id": group.id,
@@ -404,8 +403,8 @@ mod tests {
     fn the_hint_for_dead_letters_depends_on_their_kind_alone() {
         let has_hint = |kind: &str, reason: &str| {
             let letters = json!({
-                "key": "", "function_type": "a/b", "kind": kind, "reason": reason, "count": 1,
-                "first_at_ms": 0, "last_at_ms": 0, "value": AdminValue::new("a/c", b""),
+                "key": "", "function_type": "a/b", "kind": kind, "failure": { "cause": reason }, "count": 1,
+                "newest_id": "", "first_at_ms": 0, "last_at_ms": 0, "value": AdminValue::new("a/c", b""),
             });
             group(&serde_json::from_value(letters).unwrap(), CLOCK)["hint"].is_string()
         };

@@ -18,7 +18,6 @@ pub mod cells;
 pub mod columns;
 pub mod files;
 pub mod flow;
-mod headline;
 pub mod now;
 mod quiet_letters;
 pub mod retained;

@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 
 use super::answers::timer;
 use super::flow::{FlowBox, IdCounts, MessageCounts, flow, flows};
-use super::headline;
 use super::{CurrentTime, quiet_letters};
 
 /// The sampling interval, in milliseconds.
@@ -172,10 +171,9 @@ fn result_queues(status: &Status) -> Vec<Value> {
 }
 
 fn need(problem: &Problem, data: &Path) -> Value {
-    let (headline, detail) = headline::split(&problem.text);
     let mut shown = json!(problem);
-    shown["headline"] = json!(headline);
-    shown["detail"] = json!(detail);
+    shown["headline"] = json!(problem.headline());
+    shown["detail"] = json!(problem.detail);
     shown["advice"] = with_data_in(&problem.advice, data).into();
     shown
 }

@@ -17,8 +17,9 @@ use fogfun_core::admin::{
 use fogfun_core::function::effects::{Change, Mutation};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::value::Envelope;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_core::value::message::{Headers, Message};
+use fogfun_core::value::message::Headers;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use letter_commands::LetterAction;
@@ -28,6 +29,7 @@ use letters::DeadLetterView;
 use super::channels::credit_of;
 use super::delayed::TimerKey;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
+use super::io::AddressedEnvelope;
 use super::io::ShellRequest;
 use super::refresh::{ENTITY_SETTINGS, UNRELATED_NAMES};
 use super::states::EntriesToDelete;
@@ -446,7 +448,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             headers = Some(marked.into());
             Headers::stamp(&mut headers, time_ms);
         }
-        let message = Message { target, caller: None, argument, headers };
+        let message = AddressedEnvelope { target, envelope: Envelope::new(None, argument, headers) };
         self.epochs.add_dirty(credit_of(&message) as usize);
         self.deliver(now, message.target.key_group(), message);
         Ok(AdminReply::Done { count: 1 })

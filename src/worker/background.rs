@@ -11,11 +11,12 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 
 use super::catch_up;
-use super::channels::{credit_of, join};
+use super::channels::credit_of;
 use super::connectors::relayed_timer;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::downtime::{DowntimeAdjustment, DowntimeContext};
 use super::expiry::is_newest_in_base;
+use super::io::AddressedEnvelope;
 use super::migration::{MigrationContext, Migrator};
 use super::{InvocationMonitor, Worker};
 
@@ -81,8 +82,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.epochs.mark_dirty(now);
         delayed.delete(timer, &mut self.epochs);
         let tag = if has_left { None } else { delayed.tag() };
-        let message =
-            if has_left { relayed_timer(timer, &delayed) } else { join(delayed.target, delayed.envelope) };
+        let message = if has_left {
+            relayed_timer(timer, &delayed)
+        } else {
+            AddressedEnvelope { target: delayed.target, envelope: delayed.envelope }
+        };
         let group = timer.group();
         let to = message.target.key_group();
         self.epochs.add_dirty(credit_of(&message) as usize);

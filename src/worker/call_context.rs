@@ -4,6 +4,7 @@
 //! effects and makes dead letters, so a protocol cannot change what an epoch commits.
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{Context, FunctionError};
 use fogfun_core::state::base::BaseRead;
@@ -50,7 +51,7 @@ pub(super) enum NextAction {
     /// The address has states that exceed a size limit. The text describes the limit.
     WaitForLimit(String),
     /// Make the first message a dead letter, with this reason.
-    GiveUp(String),
+    GiveUp(Failure),
 }
 
 /// Why none of an invocation's effects were applied.

@@ -201,7 +201,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             NextAction::WaitForFewerIds => self.wait_for_fewer_ids(index),
             NextAction::WaitForRepair => _ = self.waits_for_repair(now, index),
             NextAction::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),
-            NextAction::GiveUp(reason) => self.give_up(now, index, &reason),
+            NextAction::GiveUp(reason) => self.give_up(now, index, reason),
         }
     }
 

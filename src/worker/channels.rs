@@ -12,14 +12,11 @@ use embassy_time::Instant;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
-use fogfun_core::state::value::heap_bytes;
-use fogfun_core::state::value::{Envelope, encode_unsent};
-use fogfun_core::value::Address;
+use fogfun_core::state::value::encode_unsent;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_core::value::message::Message;
 
 use super::epochs::EpochTracker;
-use super::io::{ChannelItem, WorkerIndex, WorkerOutput};
+use super::io::{AddressedEnvelope, ChannelItem, WorkerIndex, WorkerOutput};
 use super::outputs::OutputQueue;
 use super::{KeyGroupSet, WorkerConfig};
 
@@ -62,7 +59,7 @@ struct UnsentMessage {
     number: u64,
     /// The epoch whose log frame stores this message; 0 if it is not stored yet.
     persisted: Epoch,
-    message: Message,
+    message: AddressedEnvelope,
 }
 
 impl WorkerChannels {
@@ -86,7 +83,7 @@ impl WorkerChannels {
         &mut self,
         to: WorkerIndex,
         group: KeyGroup,
-        message: Message,
+        message: AddressedEnvelope,
         number: impl FnOnce() -> u64,
     ) {
         let channel = self.with(to);
@@ -111,7 +108,7 @@ impl WorkerChannels {
     }
 
     /// Sends a message that needs no credit, ahead of the messages that wait for credit.
-    pub(super) fn post(&mut self, to: WorkerIndex, message: Message) {
+    pub(super) fn post(&mut self, to: WorkerIndex, message: AddressedEnvelope) {
         self.posts_sent += 1;
         self.pass(to, ChannelItem::Post(message));
     }
@@ -160,7 +157,7 @@ impl WorkerChannels {
 
     /// Counts a received message, whose bytes are later granted to the sender as credit. Returns whether it
     /// is late: it arrived after this worker's cut, but before the sender's barrier.
-    pub(super) fn receive(&mut self, from: WorkerIndex, message: &Message) -> bool {
+    pub(super) fn receive(&mut self, from: WorkerIndex, message: &AddressedEnvelope) -> bool {
         let channel = self.with(from);
         channel.received += 1;
         channel.owed = channel.owed.saturating_add(credit_of(message));
@@ -179,8 +176,8 @@ impl WorkerChannels {
         for channel in &mut self.channels {
             for unsent in channel.unsent.iter_mut().filter(|unsent| unsent.persisted == Epoch(0)) {
                 let key = Key::Unsent { group: unsent.group, number: unsent.number };
-                let (target, envelope) = split(unsent.message.clone());
-                frame.put(&key, |out| encode_unsent(&target, &envelope, out));
+                let AddressedEnvelope { target, envelope } = &unsent.message;
+                frame.put(&key, |out| encode_unsent(target, envelope, out));
                 unsent.persisted = epoch;
                 counters.insert(unsent.group);
             }
@@ -240,7 +237,7 @@ impl WorkerChannels {
         debug_assert_eq!(self.unsent_bytes, unsent.map(|it| credit_of(&it.message) as usize).sum::<usize>());
     }
 
-    fn transmit(&mut self, to: WorkerIndex, message: Message) {
+    fn transmit(&mut self, to: WorkerIndex, message: AddressedEnvelope) {
         let channel = self.with(to);
         channel.sent += 1;
         channel.credit -= i64::from(credit_of(&message));
@@ -260,17 +257,6 @@ impl WorkerChannels {
 }
 
 /// What a message costs in credit: about its bytes of memory.
-pub(crate) fn credit_of(message: &Message) -> u32 {
-    let heap = heap_bytes(message.caller.as_ref(), &message.argument, message.headers.as_deref());
-    u32::try_from(size_of::<Message>() + heap).unwrap_or(u32::MAX)
-}
-
-pub(crate) fn split(message: Message) -> (Address, Envelope) {
-    let Message { target, caller, argument, headers } = message;
-    (target, Envelope { caller, value: argument, headers })
-}
-
-pub(crate) fn join(target: Address, envelope: Envelope) -> Message {
-    let Envelope { caller, value: argument, headers } = envelope;
-    Message { target, caller, argument, headers }
+pub(crate) fn credit_of(message: &AddressedEnvelope) -> u32 {
+    u32::try_from(size_of::<AddressedEnvelope>() + message.envelope.heap_bytes()).unwrap_or(u32::MAX)
 }

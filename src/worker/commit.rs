@@ -19,11 +19,11 @@ use fogfun_core::function::OperationOutcome;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::encode_envelope;
-use fogfun_core::value::message::Message;
 
-use super::channels::{credit_of, split};
+use super::channels::credit_of;
 use super::connectors::{ValueOutcome, complete_answer};
 use super::epochs::Urgency;
+use super::io::AddressedEnvelope;
 use super::io::{ChannelItem, WorkerIndex};
 use super::mailbox::key_of;
 use super::memory::MemoryShare;
@@ -100,20 +100,20 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Delivers a message from another worker. `is_late` says that it was sent in an epoch that this worker
     /// has already cut, whose frame must then store it.
-    fn receive(&mut self, now: Instant, mut message: Message, is_late: bool) {
+    fn receive(&mut self, now: Instant, mut message: AddressedEnvelope, is_late: bool) {
         self.epochs.mark_deferrable(now);
         complete_answer(&mut message, &mut self.timers, &self.storage);
         let group = message.target.key_group();
         if *message.target.function_type() == REPLY_TYPE {
-            if message.argument.typename == OBJECT_ANSWER_TYPENAME {
+            if message.envelope.value.typename == OBJECT_ANSWER_TYPENAME {
                 return self.deliver(now, group, message);
             }
             self.epochs.mark_dirty(now);
-            return self.reply(now, message.target.id(), message.argument, is_late);
+            return self.reply(now, message.target.id(), message.envelope.value, is_late);
         }
         let arrival = self.connectors.next_arrival_at(&message.target, group, &mut self.storage);
         self.epochs.add_dirty(credit_of(&message) as usize);
-        let (target, envelope) = split(message);
+        let AddressedEnvelope { target, envelope } = message;
         if *target.function_type() == CONNECTOR_TYPE {
             if is_late && let Some((_, frame)) = self.epochs.late_frame(group) {
                 frame.put(&key_of(&target, arrival), |out| encode_envelope(&envelope, out));

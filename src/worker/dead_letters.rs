@@ -492,7 +492,14 @@ fn key_of(target: &Address, number: u64) -> Vec<u8> {
 fn newest(storage: &Storage<impl BaseRead>, key: &[u8]) -> Option<NewestDeadLetter> {
     let Key::DeadLetter { id, .. } = Key::decode(key)? else { return None };
     let DeadLetter { letter, reason, at_ms, .. } = decode_dead_letter(&storage.read(key).ok()??)?;
-    Some(NewestDeadLetter { id: id.to_owned(), topic: letter.topic().map(str::to_owned), reason, at_ms })
+    let topic = letter.topic().map(str::to_owned);
+    Some(NewestDeadLetter {
+        id: id.to_owned(),
+        topic,
+        reason: reason.to_string(),
+        failure: Some(reason),
+        at_ms,
+    })
 }
 
 /// The most dead letters that one new letter displaces. After a bound was lowered, a group therefore shrinks

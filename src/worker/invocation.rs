@@ -164,7 +164,7 @@ impl InvocationTiming {
 /// because boards tell each other which messages may have crashed them.
 pub(super) fn envelope_hash(envelope: &Envelope) -> u64 {
     use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
-    let Envelope { caller, value: argument, headers } = envelope;
+    let Envelope { caller, value: argument, headers, .. } = envelope;
     let mut hash = xxh3_64(argument.bytes());
     let mut add = |bytes: &[u8]| hash = xxh3_64_with_seed(bytes, hash);
     add(argument.typename.as_bytes());

@@ -6,6 +6,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::DeadLetterReason;
@@ -18,7 +19,6 @@ use fogfun_core::value::message::EgressRecord;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::call_context::ApplyError;
-use super::channels::split;
 use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::epochs::Urgency;
@@ -26,6 +26,7 @@ use super::functions::ResolvedFunction;
 use super::instances::{Instance, InstanceIndex, SchedulingState};
 use super::invocation::{FunctionExit, Invocation, envelope_hash};
 use super::invocation_outcome::InvocationOutcome;
+use super::io::AddressedEnvelope;
 use super::io::ConnectorIndex;
 use super::mailbox::{Mailbox, WaitingMessage, key_of};
 use super::operations::{OperationKey, PendingOperation};
@@ -78,12 +79,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             InvocationOutcome::Helper(function) => self.run_in_helper(now, index, function, effects),
             InvocationOutcome::Failed(error) => self.fail(now, index, &error),
             InvocationOutcome::Poisoned => {
-                self.context(now, index).0.record_failure(POISON_REASON);
-                self.give_up(now, index, POISON_REASON);
+                let failure = Failure::new(POISON_REASON);
+                self.context(now, index).0.record_failure(&failure);
+                self.give_up(now, index, failure);
             }
             InvocationOutcome::GivenUp(dead) => {
                 self.instances.at(index).failures = dead.attempts;
-                self.give_up(now, index, &dead.reason);
+                self.give_up(now, index, dead.reason);
             }
             InvocationOutcome::Cancelled => {
                 self.abandon_call(now, index);
@@ -223,7 +225,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         for answer in &unread {
             self.connectors.report_unread(now, &self.instances.at(index).address, answer, &mut self.outputs);
         }
-        if self.journal.needs_entry(now) {
+        if self.context(now, index).0.may_record(effects) {
             self.journal.next_call().unread = unread;
             self.context(now, index).0.record_call(envelopes as usize, effects, bytes);
             // `fogfun replay` reads these effects from the journal of calls, and delivers the messages
@@ -232,6 +234,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 effects.messages.clear();
                 effects.operations.clear();
                 effects.egress.clear();
+                self.journal.causes.clear();
             }
         }
         if let Some(catch_up) = self.lifecycle.catch_up_mut() {
@@ -281,6 +284,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let must_overtake = effects.messages.iter().any(|message| overtakes(&message.argument))
             && !self.instances.at(index).mailbox.is_empty();
         for message in effects.messages.drain(..) {
+            let message = AddressedEnvelope::caused_by(message, self.journal.causes.take_of_message());
             let SendOutcome { is_here, to } = self.forward(now, group, message);
             sent_here += u64::from(is_here);
             if let (Some(from), Some(to)) = (function, to) {
@@ -410,7 +414,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 if let Some(live) = self.lifecycle.live_timers() {
                     live.on_timer(sender, &key, token.as_deref());
                 }
-                let (target, envelope) = split(message);
+                let cause = self.journal.causes.take_of_timer();
+                let AddressedEnvelope { target, envelope } = AddressedEnvelope::caused_by(message, cause);
                 let is_deferrable = replaced.is_some_and(|(old_ms, old)| {
                     is_postponed_early(now, old_ms, due_ms)
                         && old.target == target
@@ -470,7 +475,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if self.waits_for_limit(now, at) || self.waits_for_repair(now, at) {
             return;
         }
-        self.context(now, at).0.record_failure(&error.to_string());
+        let failure = Failure::new(error.to_string());
+        self.context(now, at).0.record_failure(&failure);
         let instance = self.instances.at(at);
         instance.failures += 1;
         let failures = instance.failures;
@@ -480,7 +486,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.functions.counts(function).invocation_failures += 1;
         }
         if error.is_terminal() || is_operator_call || failures >= self.config.limits.attempts_max {
-            self.give_up(now, at, &error.to_string());
+            self.give_up(now, at, failure);
             return;
         }
         let backoff = Backoff::configured(self.config.limits.backoff_min, self.config.limits.backoff_max);
@@ -499,7 +505,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Makes an instance's first message a dead letter. If its function's dead letters are full and the
     /// module forbids drops, the message stays in its mailbox and is retried.
-    pub(crate) fn give_up(&mut self, now: Instant, at: InstanceIndex, reason: &str) {
+    pub(crate) fn give_up(&mut self, now: Instant, at: InstanceIndex, failure: Failure) {
+        let reason = &failure.to_string();
         let instance = self.instances.at(at);
         let address = instance.address.clone();
         let attempts = instance.failures.max(1);
@@ -522,7 +529,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 now,
                 &address,
                 letter,
-                DeadLetterReason::new(DeadLetterKind::Failed, reason),
+                DeadLetterReason { kind: DeadLetterKind::Failed, failure },
                 attempts,
             );
         }
@@ -571,8 +578,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         attempts: u32,
     ) {
         self.epochs.mark_deferrable(now);
-        let DeadLetterReason { kind, text: reason } = reason;
-        if self.reject_question(now, target.key_group(), target, &letter, &reason) {
+        let DeadLetterReason { kind, failure: reason } = reason;
+        if self.reject_question(now, target.key_group(), target, &letter, &reason.to_string()) {
             return;
         }
 

@@ -15,6 +15,7 @@ use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIn
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::migration::{MigrationStage, RenameProgress};
+use fogfun_core::state::value::{CallId, Envelope};
 use fogfun_core::support::ClusterCapabilities;
 pub use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_core::value::message::Message;
@@ -218,13 +219,35 @@ pub(super) enum ObsoleteSessionOwner {
     Unnamed { key: Vec<u8>, value: Vec<u8> },
 }
 
+/// A message on its way to a mailbox. Unlike the [`Message`] that a function builds, it can have a cause.
+#[derive(Debug, Clone, PartialEq)]
+pub struct AddressedEnvelope {
+    pub target: Address,
+    pub envelope: Envelope,
+}
+
+impl AddressedEnvelope {
+    #[inline]
+    pub(crate) fn caused_by(message: Message, cause: Option<CallId>) -> Self {
+        let Message { target, caller, argument, headers } = message;
+        Self { target, envelope: Envelope { caller, value: argument, headers, cause } }
+    }
+}
+
+impl From<Message> for AddressedEnvelope {
+    #[inline]
+    fn from(message: Message) -> Self {
+        Self::caused_by(message, None)
+    }
+}
+
 /// An item on a channel between two workers.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ChannelItem {
     /// A message. It costs about its size in credit.
-    Message(Message),
+    Message(AddressedEnvelope),
     /// A message between the connectors of a shared session; needs no credit.
-    Post(Message),
+    Post(AddressedEnvelope),
     /// An update about a shared session, for the given connector; needs no credit.
     SessionUpdate(Box<(ConnectorIndex, SessionUpdate)>),
     /// The sender has cut this epoch; needs no credit.

@@ -4,9 +4,10 @@
 //! - An entry leaves only when all that the worker has done before it is committed.
 //! - Each call follows a baseline of its address, with no gap and no other change of its states in between.
 //! - All workers together record [`BYTES_PER_SECOND`], in bursts of up to [`BURST`] times that. This bounds
-//!   the time that it takes, and the entries' memory, which is outside the account.
+//!   the time that it takes, and the entries' memory, which is outside the account. Only a
+//!   [rare call](super::rare_calls) is recorded beyond that, after a baseline without states.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;
@@ -20,8 +21,10 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use foldhash::fast::FixedState;
 
+use super::call_causes::CallCauses;
 use super::io::{JournalEntries, ShellRequest};
 use super::outputs::OutputQueue;
+use super::rare_calls::RareCalls;
 
 /// The bytes that the call journal may record per second: some hundred small calls (chosen: the journal may
 /// cost 3 % of a busy node's throughput).
@@ -38,9 +41,8 @@ const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
 /// The most fired timers that are tracked until their invocation. Beyond this, the journal shows the oldest
 /// as ordinary messages.
 const FIRED_MAX: usize = 64;
-/// The most retried dead letters that are tracked, in about 100 KB. Beyond this, the journal shows some as
-/// ordinary messages.
-const RETRIED_MAX: usize = 4_096;
+/// The most sites of failures that are remembered. At this limit, each gets its traceback again.
+const SITES_MAX: usize = 256;
 
 pub(crate) struct JournalBuffer {
     working: JournalEntries,
@@ -58,8 +60,10 @@ pub(crate) struct JournalBuffer {
     /// Counts the occasions on which all baselines (the journal's snapshots of states) became outdated.
     generation: u32,
     fired: VecDeque<(KeyGroup, u64)>,
-    /// The arrival numbers and groups of retried dead letters.
-    retried: BTreeSet<(u64, KeyGroup)>,
+    /// The segment in which the journal last got a traceback, by the site of the failure.
+    tracebacks: HashMap<u64, u64, FixedState>,
+    pub(crate) causes: CallCauses,
+    pub(crate) rare_calls: RareCalls,
     next_call: NextCallDetails,
     /// During `fogfun replay`, the simulated wall clock in Unix microseconds. `None` in a normal run.
     replayed_unix_us: Option<u64>,
@@ -101,7 +105,9 @@ impl JournalBuffer {
             last_calls: HashMap::default(),
             generation: 0,
             fired: VecDeque::new(),
-            retried: BTreeSet::new(),
+            tracebacks: HashMap::default(),
+            causes: CallCauses::default(),
+            rare_calls: RareCalls::default(),
             next_call: NextCallDetails::default(),
             replayed_unix_us: None,
         }
@@ -114,6 +120,11 @@ impl JournalBuffer {
     #[inline]
     pub(crate) fn is_recording(&self, now: Instant) -> bool {
         now >= self.paused_until
+    }
+
+    #[inline]
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.paused_until != Instant::MAX
     }
 
     /// Whether a call needs a journal entry: either the call itself, or the entry for a gap that starts with
@@ -204,6 +215,15 @@ impl JournalBuffer {
         })
     }
 
+    /// Notes a failure at this site, and returns whether it is the first in this segment.
+    pub(crate) fn note_site(&mut self, now: Instant, site: u64) -> bool {
+        if self.tracebacks.len() >= SITES_MAX {
+            self.tracebacks.clear();
+        }
+        let segment = now.as_millis() / SEGMENT_MS;
+        self.tracebacks.insert(site, segment) != Some(segment)
+    }
+
     /// Remembers an address's latest call, and returns the previous one, if that is known.
     fn remember(&mut self, hash: u64, call: LastCall) -> Option<LastCall> {
         if self.last_calls.len() >= ADDRESSES_MAX.get() {
@@ -234,18 +254,6 @@ impl JournalBuffer {
 
     pub(crate) fn is_timer(&self, group: KeyGroup, arrival: u64) -> bool {
         self.fired.contains(&(group, arrival))
-    }
-
-    /// Notes that a retried dead letter enters a mailbox of this group with this arrival number.
-    pub(crate) fn retried(&mut self, group: KeyGroup, arrival: u64) {
-        if self.retried.len() == RETRIED_MAX {
-            self.retried.pop_first();
-        }
-        self.retried.insert((arrival, group));
-    }
-
-    pub(crate) fn is_retry(&self, group: KeyGroup, arrival: u64) -> bool {
-        self.retried.contains(&(arrival, group))
     }
 
     pub(crate) fn cut(&mut self) {

@@ -41,6 +41,7 @@ mod admin;
 mod admission;
 mod background;
 mod backpressure;
+mod call_causes;
 mod call_context;
 mod call_table;
 mod calls;
@@ -80,6 +81,7 @@ mod overlay;
 mod overtaking;
 mod permits;
 mod quarantine;
+mod rare_calls;
 mod recording;
 mod recovery;
 mod refresh;
@@ -100,7 +102,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use admission::AdmissionControl;
-use channels::{WorkerChannels, split};
+use channels::WorkerChannels;
 use connectors::{Connectors, complete_answer};
 use dead_letters::DeadLetters;
 use delayed::Timers;
@@ -122,11 +124,11 @@ pub use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::key::Key;
 use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
-use fogfun_core::value::message::Message;
 use fogfun_core::wiring::Wiring;
 use foldhash::fast::FixedState;
 use functions::FunctionTable;
 use instances::{Instance, InstanceIndex, Instances};
+use io::AddressedEnvelope;
 use io::{Broadcast, WorkerActivity, WorkerInput, WorkerOutput};
 use journal_buffer::JournalBuffer;
 use large_states::LargeStates;
@@ -620,21 +622,21 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Delivers a message locally or over a channel. `from` is the sender's key group.
-    fn send(&mut self, now: Instant, from: KeyGroup, message: Message) -> SendOutcome {
+    fn send(&mut self, now: Instant, from: KeyGroup, message: AddressedEnvelope) -> SendOutcome {
         self.epochs.mark_dirty(now);
         self.forward(now, from, message)
     }
 
     /// Sends a message without marking the working epoch dirty, so that its commit can still be deferred. The
     /// cause of the message has marked it already.
-    fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
+    fn forward(&mut self, now: Instant, from: KeyGroup, mut message: AddressedEnvelope) -> SendOutcome {
         complete_answer(&mut message, &mut self.timers, &self.storage);
         if let Some(index) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a connector.
             let Instance { address, function, group, .. } = self.instances.at(index);
             let function = *function.get_or_insert_with(|| self.functions.index_of(address.function_type()));
             let arrival = self.storage.next_arrival(*group);
-            let (_, envelope) = split(message);
+            let AddressedEnvelope { envelope, .. } = message;
             self.instances.enqueue(now, index, arrival, envelope);
             return SendOutcome { is_here: true, to: Some(function) };
         }
@@ -653,13 +655,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Puts a message into its mailbox, or passes it to its connector. `group` is the target's key group.
-    fn deliver(&mut self, now: Instant, group: KeyGroup, message: Message) {
+    fn deliver(&mut self, now: Instant, group: KeyGroup, message: AddressedEnvelope) {
         self.epochs.mark_dirty(now);
         self.forward_locally(now, group, message);
     }
 
-    fn forward_locally(&mut self, now: Instant, group: KeyGroup, message: Message) {
-        let (target, envelope) = split(message);
+    fn forward_locally(&mut self, now: Instant, group: KeyGroup, message: AddressedEnvelope) {
+        let AddressedEnvelope { target, envelope } = message;
         if *target.function_type() == REPLY_TYPE {
             if envelope.value.typename == OBJECT_ANSWER_TYPENAME {
                 return self.take_object_answer(now, target.id(), envelope.value.bytes());
@@ -683,7 +685,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) {
         self.epochs.delete(&key.stored(&operation.address));
         self.outputs.count(Counter::OperationsEnded);
-        self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes));
+        self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes).into());
     }
 
     /// Does the housekeeping after each input and run. Each step needs the effects of those before it. The

@@ -182,7 +182,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(call.len());
-        let envelope = Envelope { caller: None, value: TypedValue::new(CALL_TYPENAME, call), headers };
+        let envelope = Envelope::new(None, TypedValue::new(CALL_TYPENAME, call), headers);
         let index = self.instances.find_or_insert(&address);
         self.instances.enqueue(now, index, arrival, envelope);
 

@@ -18,6 +18,7 @@ mod reads;
 
 use std::collections::VecDeque;
 
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{AlarmKind, Counter, EventText};
 use fogfun_core::compute::ComputeMode;
 use fogfun_core::compute::cost::InvocationCost;
@@ -336,13 +337,14 @@ impl OffloadedCalls {
         let reason = format!("the helper process exited during attempt {ends}: {why}");
         context.outputs.event(AlarmKind::HelperEnded, EventText::from_address(&address, &reason));
         if context.instance().mailbox.begins_with_operator_call() {
+            let reason = Failure::new(reason);
             context.record_failure(&reason);
             return NextAction::GiveUp(reason);
         }
         if ends < CRASHES_MAX {
             return context.requeue();
         }
-        let reason = format!("it ended its helper process {ends} times: {why}");
+        let reason = Failure::new(format!("it ended its helper process {ends} times: {why}"));
         context.record_failure(&reason);
         context.instance().failures = u32::try_from(ends).unwrap_or(u32::MAX);
         NextAction::GiveUp(reason)

@@ -9,6 +9,7 @@
 //! docs/internals/protocols/objects.md#schedules-of-a-call has the schedules, and the repeats that remain.
 
 use embassy_time::Instant;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::objects::ObjectAnswer;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::state::base::BaseRead;
@@ -44,8 +45,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     #[cold]
     pub(super) fn refuse_repeat(&mut self, now: Instant, index: InstanceIndex) -> NextAction {
         self.abandon_call(now, index);
-        self.context(now, index).0.record_failure(NO_RESULT);
-        NextAction::GiveUp(NO_RESULT.to_owned())
+        let failure = Failure::new(NO_RESULT);
+        self.context(now, index).0.record_failure(&failure);
+        NextAction::GiveUp(failure)
     }
 
     /// Reports a message's final failure to the operator who sent it. Returns whether that takes the place

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use embassy_time::Instant;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::connector::{DecodedRecord, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
@@ -13,7 +14,7 @@ use fogfun_core::journal::{
 };
 use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit, SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::value::Envelope;
+use fogfun_core::state::value::{CallId, Envelope};
 use fogfun_core::value::Address;
 use fogfun_core::value::message::{EgressRecord, Message};
 
@@ -22,6 +23,7 @@ use super::admin::StateSearch;
 use super::call_context::CallContext;
 use super::instances::Instance;
 use super::journal_buffer::{JournalBuffer, NextCallDetails};
+use super::rare_calls::CallSort;
 
 /// The most bytes of states in a baseline, the journal's snapshot of an address (chosen: an address with this
 /// much state writes 12 MB a day).
@@ -40,9 +42,45 @@ enum CallSizeVerdict {
     TooLarge,
 }
 
+/// Which calls of an address the journal takes at present.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RecordedCalls {
+    All,
+    /// Recording has paused.
+    Rare,
+    None,
+}
+
+impl RecordedCalls {
+    fn includes(self, is_rare: bool) -> bool {
+        self == Self::All || self == Self::Rare && is_rare
+    }
+}
+
 impl<B: BaseRead> CallContext<'_, B> {
-    /// Writes the journal entries for a call that handled the address's first `messages`. Call it before the
-    /// effects, whose size is `bytes`, are applied.
+    /// Whether the journal may get an entry for a call or batch with these effects. If so, the caller must
+    /// pass it to [`Self::record_call`].
+    #[inline]
+    pub(super) fn may_record(&mut self, effects: &Effects) -> bool {
+        if self.journal.needs_entry(self.now) {
+            return true;
+        }
+        if !self.journal.is_enabled() {
+            return false;
+        }
+        let sort = self.sort_of(effects);
+        self.journal.rare_calls.has_room(self.now, sort) || self.journal.rare_calls.count(self.now, sort)
+    }
+
+    /// Whether the journal would record the calls of a batch with these effects, or a rare one among them.
+    pub(super) fn would_record(&mut self, effects: &Effects) -> bool {
+        let sort = self.sort_of(effects);
+        self.journal.is_recording(self.now)
+            || self.journal.is_enabled() && self.journal.rare_calls.has_room(self.now, sort)
+    }
+
+    /// Writes the journal entries for a call that handled the address's first `messages`, and notes the
+    /// causes of what it sends. Call it before the effects, whose size is `bytes`, are applied.
     #[inline(never)]
     pub(super) fn record_call(&mut self, messages: usize, effects: &Effects, bytes: usize) {
         let mut next = std::mem::take(self.journal.next_call());
@@ -51,37 +89,92 @@ impl<B: BaseRead> CallContext<'_, B> {
         } else {
             self.size_of(messages, effects.value_bytes_max())
         };
-        if !self.prepare_entry(size) {
-            return;
-        }
+        let selection = self.prepare_entry(size);
         if next.each_message.is_empty() {
-            let effects = self.effects_of(effects, &[]);
-            return self.write_call(0..messages, &next, RecordedOutcome::Applied(effects));
+            let id = self.record_applied(0..messages, &next, effects, selection);
+            return self.journal.causes.assign(effects, &[(id, effects)]);
         }
+
         add_renewals(&mut next.each_message, effects);
         next.took_us = next.took_us.map(|took_us| took_us / messages as u64);
+        let mut calls = Vec::new();
         for (position, effects) in next.each_message.iter().enumerate() {
-            let effects = self.effects_of(effects, &next.each_message[..position]);
-            self.write_call(position..position + 1, &next, RecordedOutcome::Applied(effects));
+            calls.push((self.record_applied(position..position + 1, &next, effects, selection), effects));
+        }
+        self.journal.causes.assign(effects, &calls);
+
+        // The batch has a sort of its own, which decides whether it is taken apart during a pause.
+        let sort = self.sort_of(effects);
+        if next.each_message.iter().all(|effects| self.sort_of(effects) != sort) {
+            self.journal.rare_calls.count(self.now, sort);
         }
     }
 
+    /// Records the call for the messages at `positions`, if it is selected. Returns its id.
+    fn record_applied(
+        &mut self,
+        positions: Range<usize>,
+        next: &NextCallDetails,
+        effects: &Effects,
+        selection: RecordedCalls,
+    ) -> Option<CallId> {
+        let sort = self.sort_of(effects);
+        let is_rare = self.journal.rare_calls.count(self.now, sort);
+        if !selection.includes(is_rare) {
+            return None;
+        }
+
+        let id = self.journal.causes.new_id(self.now, effects);
+        let outcome =
+            RecordedOutcome::Applied(self.effects_of(effects, &next.each_message[..positions.start]));
+        let call = self.call_at(positions, next, outcome)?;
+        self.write_call(RecordedCall { id, is_rare: is_rare.then_some(true), ..call }, selection);
+        id
+    }
+
     /// Records a failed attempt at the address's first message.
-    pub(super) fn record_failure(&mut self, reason: &str) {
+    pub(super) fn record_failure(&mut self, failure: &Failure) {
         let next = std::mem::take(self.journal.next_call());
-        let size = self.size_of(1, 0);
+        let sort = CallSort::of_failure(self.instance().address.function_type());
+        let is_rare = self.journal.is_enabled() && self.journal.rare_calls.count(self.now, sort);
         // A replay does not need failed attempts, so leaving one out does not create a gap.
-        if self.journal.is_recording(self.now) && !self.journal.is_full() && self.prepare_entry(size) {
-            self.write_call(0..1, &next, RecordedOutcome::Failed(reason.to_owned()));
+        if self.journal.is_full() || !(is_rare || self.journal.is_recording(self.now)) {
+            return;
+        }
+
+        let size = self.size_of(1, 0);
+        let selection = self.prepare_entry(size);
+        if selection.includes(is_rare)
+            && let Some(call) = self.call_at(0..1, &next, RecordedOutcome::Failed(failure.cause.clone()))
+        {
+            let traceback =
+                failure.traceback.as_ref().filter(|_| self.journal.note_site(self.now, failure.site()));
+            let call = RecordedCall {
+                is_rare: (is_rare || traceback.is_some()).then_some(true),
+                detail: failure.detail.clone(),
+                site: failure.site,
+                traceback: traceback.cloned(),
+                ..call
+            };
+            self.write_call(call, selection);
         }
     }
 
     /// Records that the address's first message is about to become a dead letter.
     pub(super) fn record_dead_letter(&mut self, reason: &str) {
         let size = self.size_of(1, 0);
-        if self.journal.needs_entry(self.now) && self.prepare_entry(size) {
-            self.write_call(0..1, &NextCallDetails::default(), RecordedOutcome::GivenUp(reason.to_owned()));
+        if self.journal.needs_entry(self.now)
+            && self.prepare_entry(size) == RecordedCalls::All
+            && let Some(call) =
+                self.call_at(0..1, &NextCallDetails::default(), RecordedOutcome::GivenUp(reason.to_owned()))
+        {
+            self.write_call(call, RecordedCalls::All);
         }
+    }
+
+    #[inline]
+    fn sort_of(&mut self, effects: &Effects) -> CallSort {
+        CallSort::of_call(self.instance().address.function_type(), effects)
     }
 
     /// Decides whether a call is too large to record, from the address's first messages and the largest value
@@ -97,26 +190,29 @@ impl<B: BaseRead> CallContext<'_, B> {
     }
 
     /// Writes the gap entry or the baseline (a snapshot of the address's states) that must precede a call in
-    /// the journal. Returns whether the call may be recorded.
-    fn prepare_entry(&mut self, size: CallSizeVerdict) -> bool {
+    /// the journal. Returns which calls may follow.
+    fn prepare_entry(&mut self, size: CallSizeVerdict) -> RecordedCalls {
         if !self.journal.is_recording(self.now) {
-            self.journal.begin_gap(self.now, self.unix_ms());
-            return false;
+            if self.journal.needs_entry(self.now) {
+                self.journal.begin_gap(self.now, self.unix_ms());
+            }
+            let has_room = size == CallSizeVerdict::Fits && !self.journal.is_full();
+            return if has_room { RecordedCalls::Rare } else { RecordedCalls::None };
         }
         let hash = self.instance().hash;
         if self.journal.is_left_out(self.now, hash) {
-            return false;
+            return RecordedCalls::None;
         }
         // A replay compares the calls of the new code, so it needs all of them.
         if size == CallSizeVerdict::TooLarge && self.journal.replayed_unix_us().is_none() {
             let address = self.instance().address.clone();
             self.journal.leave_out(self.now, self.unix_ms(), address, hash);
-            return false;
+            return RecordedCalls::None;
         }
         if self.journal.note_call(self.now, hash) {
             self.write_baseline();
         }
-        true
+        RecordedCalls::All
     }
 
     fn write_baseline(&mut self) {
@@ -144,18 +240,37 @@ impl<B: BaseRead> CallContext<'_, B> {
         );
     }
 
-    /// Writes one call to the journal. `positions` are those of the call's messages in the mailbox.
-    fn write_call(&mut self, positions: Range<usize>, next: &NextCallDetails, outcome: RecordedOutcome) {
+    /// During a pause, the call stands between a baseline without states and a gap. A replay then leaves it
+    /// out, because the calls before it are missing.
+    fn write_call(&mut self, call: RecordedCall, selection: RecordedCalls) {
+        log::debug!("{}", log_line(&call));
+        let unix_ms = self.unix_ms();
+        if selection == RecordedCalls::All {
+            return self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
+        }
+
+        let baseline = StateBaseline { address: call.address.clone(), states: None, timers: Vec::new() };
+        self.journal.write(self.now, unix_ms, JournalEvent::Baseline(baseline));
+        self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
+        self.journal.begin_gap(self.now, unix_ms);
+    }
+
+    /// Describes the call for the messages at these `positions` of the mailbox.
+    fn call_at(
+        &mut self,
+        positions: Range<usize>,
+        next: &NextCallDetails,
+        outcome: RecordedOutcome,
+    ) -> Option<RecordedCall> {
         let unix_ms = self.unix_ms();
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
         let mut waiting = mailbox.in_memory().skip(positions.start).take(positions.len()).peekable();
-        let Some(first) = waiting.peek() else { return };
+        let first = waiting.peek()?;
         let skipped = if positions.len() == 1 { next.skips.get(positions.start) } else { None };
         let unread = next.unread.iter().find(|it| !it.is_own && positions.contains(&it.position));
-        let call = RecordedCall {
+        Some(RecordedCall {
             address: address.clone(),
             is_timer: positions.len() == 1 && self.journal.is_timer(*group, first.arrival),
-            is_retry: (positions.len() == 1 && self.journal.is_retry(*group, first.arrival)).then_some(true),
             messages: waiting.map(|waiting| waiting.envelope.clone()).collect(),
             unix_us: positions.map(|position| next.unix_us_at(position).unwrap_or(unix_ms * 1000)).collect(),
             took_us: next.took_us,
@@ -164,9 +279,12 @@ impl<B: BaseRead> CallContext<'_, B> {
             skipped: skipped.and_then(|skip| Some(skip.as_ref()?.reason.to_string())),
             refusal: None,
             unread: unread.map(|unread| unread.reason.clone()),
-        };
-        log::debug!("{}", log_line(&call));
-        self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
+            id: None,
+            is_rare: None,
+            detail: None,
+            site: None,
+            traceback: None,
+        })
     }
 
     /// Converts a message's effects to their journal form, with the previous value of each changed state.
@@ -276,7 +394,7 @@ impl JournalBuffer {
     ) {
         let Some(id) = id else { return };
         let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
-        let record = Envelope { caller: None, value, headers };
+        let record = Envelope::new(None, value, headers);
         self.record_refusal(
             now,
             addressees,

@@ -19,15 +19,14 @@ use fogfun_core::state::value::{
 };
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_core::value::message::Message;
 
 use super::CONNECTOR_TYPE;
-use super::channels::join;
 use super::connectors::{StoredConnectors, TopicHash};
 use super::damage::{UncheckedReader, damaged, scan, unless_damaged};
 use super::dead_letters::DeadLetters;
 use super::delayed::Timers;
 use super::instances::Instances;
+use super::io::AddressedEnvelope;
 use super::mailbox::{SpilledRange, WaitingMessage};
 use super::operations::{OperationKey, PendingOperation};
 use super::storage::Storage;
@@ -65,7 +64,7 @@ pub(crate) struct ReplayedRecords {
 pub(super) struct RemainingWork {
     pub(super) connectors: StoredConnectors,
     /// Messages to send again once the connectors are open, each with its sender's group and its number.
-    pub(super) unsent: Vec<(KeyGroup, u64, Message)>,
+    pub(super) unsent: Vec<(KeyGroup, u64, AddressedEnvelope)>,
     pub(super) operations: BTreeMap<OperationKey, PendingOperation>,
 }
 
@@ -317,7 +316,7 @@ impl RemainingWork {
             Key::Unsent { group, number } => {
                 storage.restore_arrival(group, number);
                 let (target, envelope) = decode_unsent(value)?;
-                self.unsent.push((group, number, join(target, envelope)));
+                self.unsent.push((group, number, AddressedEnvelope { target, envelope }));
             }
             Key::AsyncOperation { id, function_type, number } => {
                 let address = address_of(function_type, id)?;

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind, CallAttempt, CallNumber, EndpointIndex};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::RequestExtension;
@@ -53,7 +53,7 @@ use self::batch::{CallPhase, CallProgress, ProbePurpose, ReceivedReply, RequestV
 use self::breaker::{CircuitBreaker, UrlHealthSignal};
 use self::budget::CallBudget;
 use self::extra_calls::permits_with_extra;
-use self::history::CrashSuspicion;
+use self::history::{CrashSuspicion, FailedCall};
 use self::methods::MethodStatsTable;
 pub(super) use self::replies::HandledMessages;
 use self::requests::RequestBuildError;
@@ -115,7 +115,7 @@ struct RemoteType {
     methods: MethodStatsTable,
     /// When the function's process last began to serve.
     serving_since: Instant,
-    last_error: Option<String>,
+    last_failure: Option<Failure>,
 }
 
 /// Whether this worker knows which states a type declares.
@@ -141,7 +141,7 @@ struct UrlBreaker {
     down_since: Option<Instant>,
     /// When a request other than a probe was last answered.
     answered: Option<Instant>,
-    last_error: Option<FailedCall>,
+    last_call: Option<FailedCall>,
 }
 
 impl RemoteCalls {
@@ -188,7 +188,7 @@ impl RemoteCalls {
                 methods: MethodStatsTable::default(),
                 serving_since: Instant::MIN,
                 name: function_type.clone(),
-                last_error: None,
+                last_failure: None,
             });
         }
         Some(first)
@@ -215,7 +215,7 @@ impl RemoteCalls {
             requests_for_extra: 0,
             down_since: None,
             answered: None,
-            last_error: None,
+            last_call: None,
         });
         self.budget.add_url();
         self.breakers.len() - 1

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::objects::SET_ASIDE_MINUTES;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
@@ -90,7 +91,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         } else {
             offload.abandon(index, context.instances);
         }
-        self.give_up(now, index, error);
+        self.give_up(now, index, Failure::new(error));
         true
     }
 }

@@ -6,6 +6,7 @@ mod backlog;
 mod bench;
 mod bursts;
 mod catch_up;
+mod causes;
 mod damage;
 mod dead_letter_share;
 mod deduplication;

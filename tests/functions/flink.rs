@@ -91,8 +91,7 @@ impl Serve {
     /// Sends these texts to one address of `counting/count`, as Flink would.
     fn call(&self, texts: &[&str]) -> String {
         let target = Address::new(TypeName::from_static("counting/count"), "a").unwrap();
-        let message =
-            |text: &&str| Envelope { caller: None, value: (*text).to_owned().into(), headers: None };
+        let message = |text: &&str| Envelope::new(None, (*text).to_owned().into(), None);
         let messages: Vec<_> = texts.iter().map(message).collect();
         let body = encode_request(&target, [("fogfun_state", None)].into_iter(), messages.iter());
         self.ask("POST /0 HTTP/1.1", body.len(), &body)

@@ -84,8 +84,8 @@ fn a_message_that_fails_or_ends_it_is_a_dead_letter_that_says_why() {
     let raised = &letters["a"];
     let ended = &letters["b"];
     assert!(
-        raised.contains("attempt 2: ValueError: this was asked for (functions.py, line 16, in counter")
-            && raised.ends_with("(status 500)"),
+        raised.starts_with("ValueError: this was asked for (functions.py, line 16, in counter")
+            && raised.ends_with("attempt 2)"),
         "{raised}"
     );
     assert!(ended.contains("last words (exit status: 3)"), "{ended}");

@@ -30,8 +30,9 @@ fn a_failure_repeats_only_its_own_message_and_a_rejection_none() {
         assert_eq!(stage.ask("service/x", "report"), "held a b flaky c d +0530 +0530");
         assert_eq!(stage.read("runs").replace('\n', " "), "held a b flaky flaky c implausible d ");
         let letters = stage.node.dead_letters();
-        let reason = "attempt 1: fogfun.Reject: no such reading (functions.py, line";
-        assert!(letters.len() == 1 && letters[0].reason.contains(reason), "{letters:?}");
+        let reason = "fogfun.Reject: no such reading (functions.py, line";
+        assert!(letters.len() == 1 && letters[0].reason.starts_with(reason), "{letters:?}");
+        assert!(letters[0].reason.ends_with("attempt 1)"), "{letters:?}");
     }
 }
 

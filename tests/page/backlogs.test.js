@@ -43,7 +43,7 @@ promise("a retry that fails for another reason says so", async ({ open, sees, bu
     estate.run(["state", "set", "estate/gate", "east", "fault", "no power"]);
     await open("letters");
     await button("Send again").click();
-    await sees("Failed again: Reject: no power.");
+    await sees("Failed again: fogfun.Reject: no power.");
 });
 
 promise("the list of dead letters has the newest with their topics, and follows new ones", async ({ page, open, button }) => {
@@ -58,6 +58,24 @@ promise("the list of dead letters has the newest with their topics, and follows 
     estate.publish("gate/south", "late");
     await page.locator(".letters tr:first-child", { hasText: /late.*gate\/south/ }).waitFor();
     await inspect(page, "letters");
+});
+
+promise("one mistake is one group, which leads to its traceback without the message of its cause", async ({ page, open, sees }) => {
+    if ((await estate.read("now")).dead_letters_count > 0) estate.run(["dlq", "drop", "--type", "estate/gate", "--yes"]);
+    const names = ["ada", "grace", "edsger", "barbara"];
+    for (const name of names) estate.publish(`badge/${name}`, name);
+    await hasLetters(names.length);
+    assert.deepEqual((await estate.read("dead-letters")).groups.map(({ count }) => count), [names.length]);
+
+    await open("letters");
+    await page.getByRole("link", { name: "See the newest failed call" }).click();
+    await page.locator(".call > summary").first().click();
+    await sees("That led to the next exception.");
+    const traceback = await page.locator(".call pre", { hasText: "Traceback" }).first().textContent();
+    assert.match(traceback, /in holder\nKeyError\n.*raise Reject/s);
+    assert.doesNotMatch(traceback, /secret/);
+    await inspect(page, "traceback");
+    estate.run(["dlq", "drop", "--type", "estate/badge", "--yes"]);
 });
 
 promise("a double click drops one dead letter", async ({ page, open, sees, button }) => {

@@ -122,3 +122,17 @@ promise("the footer's command finds the calls that the page lists, in any time z
     assert.match(words, /--since \S+ --until /);
     assert.match(estate.run(words.split(" ")), /21\.5/);
 });
+
+promise("a steady field keeps its line, and the search finds the text of a row", async ({ page, open }) => {
+    estate.publish("tank/steady/fill", "7");
+    for (let sent = 0; sent < 120; sent += 10) {
+        estate.publish("tank/steady", ...Array.from({ length: 10 }, (_, i) => `${sent + i}`));
+        await hasCalls("tank/steady", sent + 11);
+    }
+    await open("why/estate/tank/steady");
+    assert.match(await chart(page, "set_point").textContent(), /25/);
+    assert.doesNotMatch(await chart(page, "set_point").textContent(), /lowest 20/);
+
+    await search(page, "Text in a topic", "measured(17");
+    await page.locator(".call", { hasText: "measured(17" }).waitFor();
+});

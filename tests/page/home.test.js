@@ -109,7 +109,7 @@ async function findsWhatTheListenerHas(page, address) {
     await inspect(page, "client");
 
     await page.getByRole("link", { name: /^Dead letters/ }).click();
-    await page.getByRole("heading", { name: /^Reject: 900/ }).waitFor();
+    await page.getByRole("heading", { name: /^fogfun.Reject: 900/ }).waitFor();
     await inspect(page, "letters");
 }
 

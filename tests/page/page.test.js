@@ -112,7 +112,7 @@ promise("empty values, calls and exceptions read as their author knows them", {}
     const calls = [
         { ...call, method: "window", changes: [{ name: "rooms", was: json({}), now: json({ bath: true }) }] },
         { ...call, sent: [timer({ type: "fogfun.types/json", text: "" }), timer({ ...json({ method: "off" }), call: "off()" })] },
-        { ...call, failed: "KeyError: 'bath' (status 500)" },
+        { ...call, failed: "KeyError: 'bath' (status 500)", headline: "KeyError: 'bath'" },
     ];
     await page.route("**/why?*", (route) => route.fulfill({ json: { calls, gaps: [], series: [], steps: [] } }));
     await open("#why");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::sentences::serves_classes;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{EndpointStatus, IdsTooLarge};
@@ -45,8 +46,9 @@ pub(super) fn check_endpoints(
         };
 
         let url = &endpoint.url;
-        let error = endpoint.last_error.as_ref().map_or("", |failed| failed.cause.as_str());
-        let text = |what: &str| format!("{} (at {url})", because(what.to_owned(), error));
+        let cause = endpoint.last_failure.as_ref().map(|failure| &failure.cause);
+        let error = cause.or(endpoint.last_error.as_ref()).map_or("", String::as_str);
+        let text = |what: &str| because(what.to_owned(), error);
         let problem = problems.entry(url).or_insert_with(|| match down {
             Some(_) => {
                 let text = text("Functions do not answer");
@@ -56,7 +58,7 @@ pub(super) fn check_endpoints(
                 } else {
                     "Start the program that serves them. Their messages wait, and nothing is lost."
                 };
-                Problem::new(AlarmKind::EndpointDown, text, advice)
+                Problem::new(AlarmKind::EndpointDown, text, advice).with_detail(Some(format!("(at {url})")))
             }
             None => describe_unanswered_call(status, endpoint),
         });
@@ -100,8 +102,9 @@ pub(super) fn check_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<P
                     return problem;
                 }
 
-                let text =
-                    followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
+                let failure = endpoint.failures_by_type.get(name).cloned();
+                let failure = failure.unwrap_or_else(|| Failure::new(&function.error));
+                let text = followed_by(format!("{name} fails for every id"), &short_with_remedy(&failure.cause));
                 let is_class = endpoint.program.as_deref().is_some_and(serves_classes);
                 let advice = match (function.has_bad_messages, is_class) {
                     (true, true) => "Fix the class: its messages wait. If the messages are at fault, raise \
@@ -118,9 +121,8 @@ pub(super) fn check_failing(status: &Status, clock: &UnixTimeConverter) -> Vec<P
                 } else {
                     drop_command(name)
                 };
-                let problem =
-                    Problem::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
-                problem.with_command(&command)
+                let detail = failure.with_detail(format!("at {}", endpoint.url)).detail;
+                Problem::new(AlarmKind::EndpointFailing, text, advice).with_detail(detail).with_command(&command)
             });
             problem.since_ms = earlier(problem.since_ms, clock.wall(function.since_ms));
         }

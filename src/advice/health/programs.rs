@@ -49,10 +49,10 @@ pub(super) fn check_replicas(node: &HostStatus) -> Vec<Problem> {
 pub(super) fn check_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;
-    let text = because("A proxy in front of the replicas refuses a call".to_owned(), &refused.cause);
+    let text = because("A proxy in front of the replicas refuses a call".to_owned(), refused);
     let advice = "That id's messages wait, and nothing is lost. Correct the proxy. If the status is 413, \
         raise its request size limit.";
-    Some(Problem::new(AlarmKind::ReplicaDown, format!("{text} ({})", refused.call), advice))
+    Some(Problem::new(AlarmKind::ReplicaDown, text, advice))
 }
 
 /// Returns a clause to append to a problem's text, naming each `fogfun replica` with a long-unanswered call.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
-use fogfun_core::admin::sentences::{delivery_error, is_ended_by_operator};
+use fogfun_core::admin::sentences::is_ended_by_operator;
 
 use super::{AlarmKind, Problem, Status, UnixTimeConverter, followed_by, short_with_remedy};
 
@@ -24,7 +24,7 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
         };
         let is_function = status.connectors().any(|it| it.name == *asked && it.asks_function());
         let advice = match cause {
-            QuestionFailure::Unanswered if is_function => advice_for_function(&failed.reason),
+            QuestionFailure::Unanswered if is_function => advice_for_function(failed),
             QuestionFailure::Overload if is_function => OF_OVERLOADED_FUNCTION,
             QuestionFailure::Unanswered if is_at_limit(failed) => OF_LIMIT,
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
@@ -44,10 +44,10 @@ pub(super) fn check_questions(status: &Status, clock: &UnixTimeConverter) -> Vec
     problems
 }
 
-fn advice_for_function(reason: &str) -> &'static str {
-    if is_ended_by_operator(reason) {
+fn advice_for_function(failed: &FailedQuestions) -> &'static str {
+    if is_ended_by_operator(&failed.reason) {
         OF_GIVEN_UP
-    } else if delivery_error(reason).is_some() {
+    } else if failed.has_raised {
         OF_FAILED_FUNCTION
     } else {
         OF_UNANSWERED_FUNCTION

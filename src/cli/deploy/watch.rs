@@ -1,8 +1,7 @@
 //! Judges a new version by its first calls, against the last version that has worked. It is pure.
 //!
-//! A failure is new unless the function failed in the same way before. The comparison ignores the values in
-//! the error message and the line number, so a device that keeps sending bad data does not fail each update.
-//! It does compare the text of the failing line of code.
+//! A failure is new unless the function failed in the same way before. Failures are compared by their
+//! [site](Failure::site), so a device that keeps sending bad data does not fail each update.
 //!
 //! An output to a function or a URL is judged like a function. So a database that is down does not fail an
 //! update if the last working version has met the same error.
@@ -12,7 +11,7 @@
 //!
 //! | a new version does not work if it | and the last one that has worked |
 //! |---|---|
-//! | has a function or an output that fails | had no failure of that kind in that line of code |
+//! | has a function or an output that fails | had no failure at that site |
 //! | has a call without an answer after 30 s, in a function that has completed none | had no failure there |
 //! | lacks a connection | had all its connections |
 //! | gets no call for 30 s | was busy: it had calls in three of the six seconds before the update |
@@ -22,8 +21,7 @@ mod outputs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::admin::sentences::is_call_of;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{ConnectorStatus, FunctionStatus, Status};
 use serde::{Deserialize, Serialize};
 
@@ -42,10 +40,8 @@ pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Baseline {
-    /// The function types that have failed, each with the [`kind`] of its latest failures.
-    failures: BTreeMap<String, Vec<String>>,
-    /// The outputs that have failed, each with the [`kind`] of its latest failures.
-    output_failures: BTreeMap<String, Vec<String>>,
+    #[serde(flatten)]
+    failures: KnownFailures,
     /// The outputs that had delivered a result when the version was accepted. A restart resets the node's
     /// own count, and must not make a database that is down look like a mistake in the version.
     proven_outputs: BTreeSet<String>,
@@ -54,6 +50,42 @@ pub(crate) struct Baseline {
     /// Whether the version was getting calls steadily just before it was replaced.
     pub(crate) is_busy: bool,
     is_connected: bool,
+}
+
+/// A name without sites has failed for an unknown reason, because its board or its baseline is of a version
+/// that had none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct KnownFailures {
+    /// The function types that have failed. Earlier versions have stored texts in the lists.
+    #[serde(rename = "failures")]
+    functions: BTreeMap<String, Vec<String>>,
+    #[serde(rename = "output_failures")]
+    outputs: BTreeMap<String, Vec<String>>,
+    /// The sites of the latest failures of each function type and output.
+    sites: BTreeMap<String, BTreeSet<u64>>,
+}
+
+impl KnownFailures {
+    fn add(&mut self, status: &Status) {
+        for function_type in failing(status) {
+            self.functions.entry(function_type.to_owned()).or_default();
+            self.add_sites(function_type, causes(status, function_type));
+        }
+        for (name, failures) in outputs::failures(status) {
+            self.outputs.entry(name.to_owned()).or_default();
+            self.add_sites(name, failures.iter().collect());
+        }
+    }
+
+    fn add_sites(&mut self, name: &str, failures: Vec<&Failure>) {
+        self.sites.entry(name.to_owned()).or_default().extend(failures.into_iter().map(Failure::site));
+    }
+
+    /// Whether a function or an output that has failed before has not failed in this way.
+    fn is_new(&self, name: &str, failure: &Failure) -> bool {
+        self.sites.get(name).is_some_and(|sites| !sites.is_empty() && !sites.contains(&failure.site()))
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -76,13 +108,11 @@ pub(crate) enum NewFailure {
 
 impl Baseline {
     pub(crate) fn new(status: &Status) -> Self {
-        let kinds = |function_type| causes(status, function_type).iter().map(|it| kind(it)).collect();
-        let of_output =
-            |(name, causes): (&str, Vec<&str>)| (name.to_owned(), causes.into_iter().map(kind).collect());
+        let mut failures = KnownFailures::default();
+        failures.add(status);
         let calls = u128::from(calls(status));
         Self {
-            failures: failing(status).into_iter().map(|it| (it.to_owned(), kinds(it))).collect(),
-            output_failures: outputs::failures(status).into_iter().map(of_output).collect(),
+            failures,
             proven_outputs: BTreeSet::new(),
             has_frequent_calls: calls > 0 && calls * WATCH_TIME.as_millis() >= status.node.uptime_ms.into(),
             is_busy: false,
@@ -93,9 +123,7 @@ impl Baseline {
     /// Returns the baseline for later checks of the version with this `status`, which counts as working. Its
     /// failures are added as known ones.
     pub(crate) fn accepting(mut self, status: &Status) -> Self {
-        let accepted = Self::new(status);
-        add_kinds(&mut self.failures, accepted.failures);
-        add_kinds(&mut self.output_failures, accepted.output_failures);
+        self.failures.add(status);
         self.proven_outputs = outputs::delivering(status);
         self
     }
@@ -113,7 +141,6 @@ impl Baseline {
         let is_broken = !self.new_failures(now).iter().all(has_worked);
         is_broken.then(|| Self {
             failures: self.failures.clone(),
-            output_failures: self.output_failures.clone(),
             has_frequent_calls: true,
             ..Self::new(now)
         })
@@ -156,7 +183,7 @@ impl Baseline {
     fn new_hang<'s>(&self, now: &'s Status) -> Option<&'s str> {
         let endpoints = now.workers.iter().flat_map(|worker| &worker.endpoints);
         let is_untested = |function_type: &str| {
-            !has_completed_call(now, function_type) && !self.failures.contains_key(function_type)
+            !has_completed_call(now, function_type) && !self.failures.functions.contains_key(function_type)
         };
         endpoints.filter_map(|endpoint| endpoint.unanswered.as_deref()).find(|address| {
             let mut types = now.functions().map(|function| &function.function_type);
@@ -165,15 +192,16 @@ impl Baseline {
     }
 
     fn new_output_hang<'s>(&self, now: &'s Status) -> Option<&'s str> {
-        outputs::in_first_call(now).find(|name| !self.output_failures.contains_key(*name))
+        outputs::in_first_call(now).find(|name| !self.failures.outputs.contains_key(*name))
     }
 
     fn new_failures(&self, now: &Status) -> Vec<NewFailure> {
         let mut failures = self.new_function_failures(now);
         for (name, causes) in outputs::failures(now) {
-            let known = self.output_failures.get(name).map_or(&[][..], Vec::as_slice);
-            if let Some(cause) = causes.into_iter().find(|cause| !known.contains(&kind(cause))) {
-                failures.push(NewFailure::Output { name: name.to_owned(), cause: cause.to_owned() });
+            let has_failed = self.failures.outputs.contains_key(name);
+            if let Some(cause) = causes.iter().find(|cause| !has_failed || self.failures.is_new(name, cause))
+            {
+                failures.push(NewFailure::Output { name: name.to_owned(), cause: cause.to_string() });
             }
         }
         failures
@@ -182,29 +210,15 @@ impl Baseline {
     fn new_function_failures(&self, now: &Status) -> Vec<NewFailure> {
         let mut failures = Vec::new();
         for function_type in failing(now) {
+            let has_failed = self.failures.functions.contains_key(function_type);
             let mut causes = causes(now, function_type).into_iter();
-            let cause = match self.failures.get(function_type) {
-                None => causes.next(),
-                // The old version failed here too, for an unknown reason, so this failure does not count as
-                // new.
-                Some(known) if known.is_empty() => continue,
-                Some(known) => match causes.find(|cause| !known.contains(&kind(cause))) {
-                    None => continue,
-                    cause => cause,
-                },
-            };
-            failures.push(NewFailure::Function { function_type: function_type.to_owned(), cause });
+            let cause = causes.find(|cause| !has_failed || self.failures.is_new(function_type, cause));
+            if cause.is_some() || !has_failed {
+                let cause = cause.map(ToString::to_string);
+                failures.push(NewFailure::Function { function_type: function_type.to_owned(), cause });
+            }
         }
         failures
-    }
-}
-
-fn add_kinds(known: &mut BTreeMap<String, Vec<String>>, more: BTreeMap<String, Vec<String>>) {
-    for (name, kinds) in more {
-        let known = known.entry(name).or_default();
-        known.extend(kinds);
-        known.sort();
-        known.dedup();
     }
 }
 
@@ -244,33 +258,17 @@ pub(crate) fn failing(status: &Status) -> Vec<&str> {
 }
 
 /// Returns the latest reasons for which a function has failed since the node's start.
-fn causes(status: &Status, function_type: &str) -> Vec<String> {
-    let mut causes = Vec::new();
-    for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
-        let last = endpoint.last_error.iter().filter(|it| is_call_of(it, function_type));
-        causes.extend(last.map(|failed| failed.cause.clone()));
-        let failing = endpoint.failing.iter().filter(|it| it.function_type == function_type);
-        causes.extend(failing.map(|failing| failing.error.clone()));
-    }
+fn causes<'s>(status: &'s Status, function_type: &str) -> Vec<&'s Failure> {
+    let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
+    let last = endpoints.filter_map(|endpoint| endpoint.failures_by_type.get(function_type));
+
     let start_ms = status.node.runtime_ms.saturating_sub(status.node.uptime_ms);
     let newest = status
         .dead_letters()
         .filter(|it| it.of == function_type && it.kind.is_empty())
         .filter_map(|it| it.newest.as_ref());
     let recent = newest.filter(|letter| letter.at_ms >= start_ms);
-    causes.extend(recent.map(|letter| FailedCall::from(letter.reason.clone()).cause));
-    causes
-}
-
-/// Removes the numbers and the quoted values from an error message, but not from the line of Python code at
-/// its end.
-fn kind(cause: &str) -> String {
-    let place = cause.rsplit_once(", line ").and_then(|(_, rest)| rest.split_once(", in "));
-    let code = place.map_or("", |(_, code)| code);
-    let outside_quotes = cause[..cause.len() - code.len()].split(['\'', '"']).step_by(2);
-    let words =
-        outside_quotes.flat_map(str::chars).filter(|letter| !letter.is_ascii_digit() && *letter != '.');
-    words.chain(code.chars()).collect()
+    last.chain(recent.filter_map(|letter| letter.failure.as_ref())).collect()
 }
 
 /// Returns what the programs have printed, from their first traceback on.

@@ -56,7 +56,7 @@ pub(super) fn format_report(report: &ReplayReport) -> Vec<String> {
     if report.calls_left_out > 0 {
         let calls = count(report.calls_left_out, "call");
         lines.push(format!(
-            "Gap: {calls} left out, because their states are too large or no longer in the call journal."
+            "Gap: {calls} left out, because the call journal does not have the states before them."
         ));
     }
 

@@ -123,8 +123,9 @@ impl EntryFormatter {
         }
 
         let failed = format!("failed, attempt {}", call.attempt);
+        let failure = call.failure().map(|failure| failure.to_string());
         for (word, reason, style) in [
-            (failed.as_str(), &call.failed, RED),
+            (failed.as_str(), &failure, RED),
             ("refused", &call.refused, RED),
             ("skipped", &call.skipped, YELLOW),
             ("not read", &call.unread, RED),
@@ -136,6 +137,10 @@ impl EntryFormatter {
             for line in wrap(&text, self.width.saturating_sub(INDENT.len())) {
                 lines.push(paint(&fit(&format!("{INDENT}{line}"), self.width), style, self.colour));
             }
+        }
+
+        for line in call.traceback.iter().filter(|_| self.is_full).flat_map(|traceback| traceback.lines()) {
+            lines.push(paint(&fit(&format!("{INDENT}{line}"), usize::MAX), FAINT, self.colour));
         }
 
         lines.extend(self.causes(call));
@@ -204,13 +209,18 @@ impl EntryFormatter {
     fn causes(&self, call: &CallEntry) -> Vec<String> {
         let mut causes: Vec<&CallEntry> = call.causes.iter().collect();
         causes.dedup_by(|one, other| one.is_timer && one.caller == other.caller && one.value == other.value);
-        let lines = causes.into_iter().flat_map(|cause| self.cause(cause));
+        let unknown =
+            call.has_unknown_cause.then(|| format!("{INDENT}after a call that the journal cannot name"));
+        let lines = causes.into_iter().flat_map(|cause| self.cause(cause)).chain(unknown);
         lines.map(|line| paint(&fit(&line, self.width), FAINT, self.colour)).collect()
     }
 
     /// A message that does not fit after the topic and the address gets a line of its own.
     fn cause(&self, cause: &CallEntry) -> Vec<String> {
         let time = self.time(cause.unix_ms, cause.at_ms);
+        if let Some(size) = cause.batch_size {
+            return vec![format!("{INDENT}after {time}  a batch of {size} messages → {}", address_of(cause))];
+        }
         let route = format!("{INDENT}after {time}  {} → {}:", sender_of(cause), address_of(cause));
         let message = self.message(cause);
 

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::AdminValue;
+use super::failure::Failure;
 
 /// Selects the states or ids that match every field that is set.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -244,6 +245,11 @@ pub struct CallEntry {
     pub attempt: u32,
     /// Why the call failed, if it did. A failed call changes nothing and sends nothing.
     pub failed: Option<String>,
+    /// The line of code of the failure, in parentheses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traceback: Option<String>,
     /// Why the ingress did not pass the record to the function. `None` if it passed it on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
@@ -257,6 +263,16 @@ pub struct CallEntry {
     /// omitted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<CallEntry>,
+    /// Whether the chain of causes goes on, but the journal does not say how.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unknown_cause: bool,
+}
+
+impl CallEntry {
+    /// Why the call failed, with its line of code.
+    pub fn failure(&self) -> Option<Failure> {
+        Some(Failure { detail: self.detail.clone(), ..Failure::new(self.failed.as_ref()?) })
+    }
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -349,7 +365,9 @@ pub struct DeadLetterGroup {
     /// The topic pattern from module.yaml.
     #[serde(skip)]
     pub pattern: Option<String>,
-    pub reason: String,
+    /// That of the newest dead letter.
+    pub failure: Failure,
+    pub newest_id: String,
     pub kind: String,
     pub count: u64,
     pub first_at_ms: u64,

@@ -54,6 +54,7 @@ mod counter;
 mod dead_letter_kind;
 pub mod ended;
 mod event_text;
+pub mod failure;
 mod fault_kind;
 mod flink;
 pub mod flow_keys;

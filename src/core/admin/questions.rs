@@ -39,6 +39,9 @@ pub struct FailedQuestions {
     /// Whether the last failed question timed out although its server was answering other questions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_crowded: bool,
+    /// Whether the last failed question was given up because calls of its function fail.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_raised: bool,
 }
 
 /// How a question ended, classified for `status`.
@@ -52,6 +55,8 @@ pub enum QuestionEnd {
     Unanswered,
     /// The question timed out at a server that answered other questions.
     Crowded,
+    /// The question was given up because calls of its function fail.
+    Raised,
     /// The question waited too long in the queue before it could be sent.
     Overload,
     /// An asked function returned a value of a wrong type, or too large a value.

@@ -53,34 +53,6 @@ impl From<LinkFailure> for String {
     }
 }
 
-/// A call of a remote function that has failed.
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-#[serde(from = "String", into = "String")]
-pub struct FailedCall {
-    /// The text that identifies the call: its address, URL and attempt number. It is empty if the parsed
-    /// error text had no such part.
-    pub call: String,
-    pub cause: String,
-}
-
-impl FailedCall {
-    pub fn new(address: impl fmt::Display, url: impl fmt::Display, attempt: u32, cause: &str) -> Self {
-        Self { call: format!("{address} at {url}, attempt {attempt}"), cause: cause.to_owned() }
-    }
-
-    /// Formats the failure with its cause first and the call last, so that truncated output still shows the
-    /// cause.
-    pub fn cause_first(&self) -> String {
-        if self.call.is_empty() { self.cause.clone() } else { format!("{} ({})", self.cause, self.call) }
-    }
-}
-
-impl From<FailedCall> for String {
-    fn from(FailedCall { call, cause }: FailedCall) -> Self {
-        if call.is_empty() { cause } else { format!("{call}: {cause}") }
-    }
-}
-
 /// Ends the sentence of an [`Exclusion::NothingToSave`].
 pub(super) const NOTHING_TO_SAVE: &str = "which has no data that they lack";
 /// Ends the sentence of a [`LinkFailure::OtherKey`].

@@ -7,7 +7,7 @@
 //! builds a type of [`reasons`](super::reasons).
 
 use super::read::LineError;
-use super::reasons::{Exclusion, FailedCall, LinkFailure, NOTHING_TO_SAVE, OTHER_KEY};
+use super::reasons::{Exclusion, LinkFailure, NOTHING_TO_SAVE, OTHER_KEY};
 
 impl From<String> for Exclusion {
     fn from(sentence: String) -> Self {
@@ -27,47 +27,10 @@ impl From<String> for LinkFailure {
     }
 }
 
-impl From<String> for FailedCall {
-    fn from(sentence: String) -> Self {
-        failed_call(&sentence).unwrap_or(Self { call: String::new(), cause: sentence })
-    }
-}
-
-/// Reads `<address> at <URL>, attempt <n>: <cause>`. One split at a colon is not enough, because an id or a
-/// function's own error may contain one.
-fn failed_call(sentence: &str) -> Option<FailedCall> {
-    let (target, rest) = sentence.split_once(", attempt ")?;
-    let (address, url) = target.split_once(" at ")?;
-    let (attempt, cause) = rest.split_once(": ")?;
-    Some(FailedCall::new(address, url, attempt.parse().ok()?, cause))
-}
-
-/// Whether the call that failed was for an address of `function_type`.
-pub fn is_call_of(failed: &FailedCall, function_type: &str) -> bool {
-    failed.call.starts_with(&format!("{function_type}/"))
-}
-
-/// Returns the stored reason of a dead letter, with the cause of a failed call before its URL.
-pub fn cause_first(reason: &str) -> String {
-    FailedCall::from(reason.to_owned()).cause_first()
-}
-
 /// Returns the cause in a session's `last_error`, without the leading address of its peer, `host:port`.
 pub fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
     let port = peer.rsplit(':').next().unwrap_or_default();
     last_error.split_once(&format!(":{port}: ")).map_or(last_error, |(_, cause)| cause)
-}
-
-/// Returns the reason in the text of an egress's problem, without the senders whose results wait.
-pub fn why_results_wait(problem: &str) -> &str {
-    problem.split_once(" wait, because ").map_or(problem, |(_, reason)| reason)
-}
-
-/// Returns the error of an output's function, if a problem or a dead letter quotes one.
-pub fn delivery_error(reason: &str) -> Option<&str> {
-    let introductions =
-        ["the call of the function failed: ", "the function refused it: ", " results, and the next too: "];
-    introductions.iter().find_map(|words| Some(reason.split_once(words)?.1))
 }
 
 /// The reason of a result or a question that `dlq add` has ended.
@@ -78,12 +41,6 @@ pub const DROPPED_BY_OPERATOR: &str = "the operator dropped it";
 /// Whether a question has failed because of `dlq add` or `messages drop`.
 pub fn is_ended_by_operator(reason: &str) -> bool {
     [GIVEN_UP_BY_OPERATOR, DROPPED_BY_OPERATOR].iter().any(|words| reason.starts_with(words))
-}
-
-/// Returns what `reason` says of the status of an HTTP response. `None` if it is not about a response.
-pub fn without_response_body(reason: &str) -> Option<&str> {
-    let status = reason.split_once(": ").map_or(reason, |(status, _)| status);
-    status.starts_with("the server answers ").then_some(status)
 }
 
 /// Splits the text about a program's exit into the cause and FogFun's `remedy`, if the text ends with
@@ -159,21 +116,6 @@ mod tests {
     }
 
     #[test]
-    fn the_error_of_an_output_is_found_in_the_sentences_of_released_versions() {
-        for reason in [
-            why_results_wait("results wait, because the call of the function failed: a: b"),
-            "the function refused it: a: b",
-            "the function has refused the last 500 results, and the next too: a: b",
-        ] {
-            assert_eq!(delivery_error(reason), Some("a: b"));
-        }
-        assert_eq!(delivery_error("the operator gave it up"), None);
-
-        let problem = "the results of a/f/x for http://h wait, because the server answers 410 Gone: a: b";
-        assert_eq!(without_response_body(why_results_wait(problem)), Some("the server answers 410 Gone"));
-    }
-
-    #[test]
     fn a_link_failure_is_the_sentence_of_released_versions() {
         assert_json(
             LinkFailure::OtherKey { address: "10.0.0.3:7077".to_owned() },
@@ -181,28 +123,6 @@ mod tests {
         );
         let refused = "10.0.0.3:7077: refused";
         assert_json(LinkFailure::Other(refused.to_owned()), refused);
-    }
-
-    #[test]
-    fn a_failed_call_is_the_sentence_of_released_versions() {
-        assert_json(
-            FailedCall::new("a/f/1", "http://b/f", 3, "TypeError: no"),
-            "a/f/1 at http://b/f, attempt 3: TypeError: no",
-        );
-        assert_json(FailedCall { call: String::new(), cause: "too hot".to_owned() }, "too hot");
-    }
-
-    #[test]
-    fn the_cause_comes_before_the_url() {
-        let error = "a/f/1 at http://b/f, attempt 3: TypeError: no";
-        assert_eq!(cause_first(error), "TypeError: no (a/f/1 at http://b/f, attempt 3)");
-        assert_eq!(cause_first("login, attempt 3: refused"), "login, attempt 3: refused");
-    }
-
-    #[test]
-    fn a_colon_in_an_id_does_not_begin_the_cause() {
-        let error = "a/f/room: 1 at http://b/f, attempt 3: no";
-        assert_eq!(cause_first(error), "no (a/f/room: 1 at http://b/f, attempt 3)");
     }
 
     #[test]
@@ -215,13 +135,6 @@ mod tests {
         assert_eq!(without_trial_id("a/f/trial: no endpoint", "trial"), "a/f: no endpoint");
         assert_eq!(skip_cause("in/1: no number", Some("in/1")), "no number");
         assert_eq!(skip_cause("in/12: no number", Some("in/1")), "in/12: no number");
-    }
-
-    #[test]
-    fn a_failed_call_is_of_one_function_type() {
-        let failed = FailedCall::new("a/fg/1", "http://b/f", 3, "no");
-        assert!(is_call_of(&failed, "a/fg"));
-        assert!(!is_call_of(&failed, "a/f"));
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! The parts of a [`Status`](super::Status) that the coordinator, the workers and their connectors fill.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use super::reasons::FailedCall;
+use super::failure::Failure;
 use super::{
     AlarmKeyword, AlarmKind, ClockState, ConnectionStatus, FailedQuestions, FlinkStatus, FullGroup,
     Histogram, IntakeLimit, LateAnswers, ListenerStatus, MethodStatus, MigrationStatus, QueueStatus,
@@ -219,6 +221,8 @@ pub struct NewestDeadLetter {
     pub id: String,
     pub topic: Option<String>,
     pub reason: String,
+    /// The reason as a value. A board of an earlier version has none.
+    pub failure: Option<Failure>,
     pub at_ms: u64,
 }
 
@@ -289,7 +293,7 @@ pub struct EndpointStatus {
     pub unanswered: Option<String>,
     /// A call that waits because a proxy in front of the `fogfun replica` servers refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub refused: Option<FailedCall>,
+    pub refused: Option<String>,
     /// When one of the endpoint's programs last answered a call that contained messages, in milliseconds of
     /// runtime time.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -298,7 +302,13 @@ pub struct EndpointStatus {
     pub methods: Vec<MethodStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unused_attributes: Vec<UnusedAttribute>,
-    pub last_error: Option<FailedCall>,
+    pub last_error: Option<String>,
+    /// The last error as a value, without its call. A board of an earlier version has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<Failure>,
+    /// The last failure of each of the endpoint's function types since the node's start.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failures_by_type: BTreeMap<String, Failure>,
 }
 
 /// A remote function that answers every message with an error.
@@ -323,6 +333,9 @@ pub struct ConnectorStatus {
     /// The peer of an ingress or egress that does not use MQTT.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
+    /// Why the results of an output to a function or a URL wait, and why it gave up its last one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<Failure>,
     /// The ingress whose session this ingress or egress shares.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shares: Option<String>,

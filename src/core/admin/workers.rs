@@ -321,7 +321,8 @@ impl DeadLetterGroup {
         if self.last_at_ms < other.last_at_ms {
             self.last_at_ms = other.last_at_ms;
             self.value = other.value;
-            self.reason = other.reason;
+            self.failure = other.failure;
+            self.newest_id = other.newest_id;
         }
     }
 }

@@ -111,7 +111,7 @@ impl HelperFunctions {
         &mut self,
         from: &dyn FunctionSource,
         address: &Address,
-        Envelope { caller, value: argument, headers }: &Envelope,
+        Envelope { caller, value: argument, headers, .. }: &Envelope,
         state: &mut PrefetchedState,
         clock_us: &dyn Fn() -> u64,
     ) -> Result<u64, FunctionError> {

@@ -61,7 +61,7 @@ pub enum EncodedEffect {
 impl EncodedEffect {
     pub(super) fn all_of(effects: &Effects) -> Vec<Self> {
         let send = |message: &Message, delay, token| {
-            let envelope = Envelope { caller: None, value: message.argument.clone(), headers: None };
+            let envelope = Envelope::new(None, message.argument.clone(), None);
             Self::Send(written(|out| encode_delayed(&message.target, &envelope, token, out)), delay)
         };
         let messages = effects.messages.iter().map(|message| send(message, None, None));

@@ -12,6 +12,7 @@ use super::format::DecodeError;
 use super::id::DeduplicationKey;
 use super::io::{ConnectorIndex, ConnectorNotice, DriverMessage, IdQuery, SocketRequest};
 use super::shared_session::SessionUpdate;
+use crate::admin::failure::Failure;
 use crate::admin::questions::QuestionEnd;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
 use crate::state::base::BaseError;
@@ -267,12 +268,12 @@ pub enum OfferOutcome {
 #[derive(Debug)]
 pub struct DeadLetterReason {
     pub kind: DeadLetterKind,
-    pub text: String,
+    pub failure: Failure,
 }
 
 impl DeadLetterReason {
     pub fn new(kind: DeadLetterKind, text: impl ToString) -> Self {
-        Self { kind, text: text.to_string() }
+        Self { kind, failure: Failure::new(text.to_string()) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::url::Url;
+use crate::admin::failure::Failure;
 
 /// The index of an endpoint in the module.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -133,11 +134,26 @@ pub struct AttemptFailure {
     pub kind: AttemptFailureKind,
     /// The cause, for the operator: lower case, without full stop, function or URL.
     pub text: String,
+    /// The failure as a value, if it has more than a cause.
+    value: Option<Box<Failure>>,
 }
 
 impl AttemptFailure {
     pub fn new(kind: AttemptFailureKind, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into() }
+        Self { kind, text: text.into(), value: None }
+    }
+
+    /// The function has answered with this failure.
+    pub fn raised(failure: Failure) -> Self {
+        Self {
+            kind: AttemptFailureKind::BadResponse,
+            text: failure.to_string(),
+            value: Some(Box::new(failure)),
+        }
+    }
+
+    pub fn value(&self) -> Failure {
+        self.value.as_deref().cloned().unwrap_or_else(|| Failure::new(&self.text))
     }
 
     pub fn too_large(bytes_max: usize) -> Self {

@@ -5,9 +5,11 @@
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
 //!                          · 8 takes_carried_continuations · 9 takes_short_tickets · 10 takes_endings
+//!                          · 11 takes_failure
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
-//! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window
+//! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window · 5 place · 6 site
+//!                          · 7 traceback
 //! Skip                     1 position, … · 2 method · 3 reason · 4 is_kept
 //! UnusedAttribute          1 state · 2 attribute
 //! UndecodedAnswer          1 position · 2 asked · 3 reason · 4 is_own
@@ -16,11 +18,13 @@
 //! next message has failed, and the rest did not run. A caller that skips the field would take all messages
 //! as handled, so a function sends it only if the request has `takes_partial_reply`. With
 //! `takes_window_stop`, it also stops after a message that has closed a time window, and then no message has
-//! failed.
+//! failed. With `takes_failure`, it stops at a failed first message too, and the line of code is in `place`
+//! instead of `error`.
 
 use smol_str::SmolStr;
 
 use super::outcome::printable;
+use crate::admin::failure::Failure;
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes, put_number};
 
 /// The time zone that a module names, in a form that needs no zone files where the function runs.
@@ -92,6 +96,7 @@ impl RequestExtension {
         put_bool(TAKES_CARRIED_CONTINUATIONS, true, &mut fields);
         put_bool(TAKES_SHORT_TICKETS, true, &mut fields);
         put_bool(TAKES_ENDINGS, limits.takes_endings, &mut fields);
+        put_bool(TAKES_FAILURE, true, &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -106,8 +111,8 @@ impl RequestExtension {
 pub struct BatchStop {
     /// How many messages at the start of the batch succeeded. The batch has at least one more.
     pub handled: u32,
-    /// The error of the first message that did not succeed, as one printable line.
-    pub error: String,
+    /// The error of the first message that did not succeed.
+    pub error: Failure,
     pub cause: StopCause,
 }
 
@@ -146,13 +151,16 @@ impl BatchStop {
 
     fn decode(encoded: &[u8], sent: u32) -> Result<Self, InvalidBatchStop> {
         let mut handled = 0;
-        let mut error = String::new();
+        let mut error = Failure::default();
         let mut cause = StopCause::Failure;
         for field in Reader::new(encoded) {
             let field = field?;
             match field.number {
                 HANDLED => handled = field.varint()?,
-                ERROR => error = printable(field.bytes()?),
+                ERROR => error.cause = printable(field.bytes()?),
+                PLACE => error = error.with_detail(printable(field.bytes()?)),
+                SITE => error.site = Some(field.varint()?),
+                TRACEBACK => error.traceback = Some(printable_lines(field.bytes()?)),
                 IS_REJECTION if field.bool()? => cause = StopCause::Rejection,
                 IS_FOR_WINDOW if field.bool()? => cause = StopCause::ClosedWindow,
                 _ => {}
@@ -167,6 +175,11 @@ impl BatchStop {
             _ => Err(InvalidBatchStop::BeyondBatch { handled, sent }),
         }
     }
+}
+
+fn printable_lines(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes.get(..TRACEBACK_BYTES_MAX).unwrap_or(bytes));
+    text.chars().filter(|letter| *letter == '\n' || !letter.is_control()).collect()
 }
 
 /// Reads from a reply how many of the `handled` messages the function skipped, because they lack a field that
@@ -275,6 +288,7 @@ const REMOVES_REJECTION: u32 = 7;
 const TAKES_CARRIED_CONTINUATIONS: u32 = 8;
 const TAKES_SHORT_TICKETS: u32 = 9;
 const TAKES_ENDINGS: u32 = 10;
+const TAKES_FAILURE: u32 = 11;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;
@@ -297,6 +311,12 @@ const HANDLED: u32 = 1;
 const ERROR: u32 = 2;
 const IS_REJECTION: u32 = 3;
 const IS_FOR_WINDOW: u32 = 4;
+const PLACE: u32 = 5;
+const SITE: u32 = 6;
+const TRACEBACK: u32 = 7;
+
+/// The Python package cuts a longer traceback in the middle.
+const TRACEBACK_BYTES_MAX: usize = 4 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -317,7 +337,7 @@ mod tests {
     #[test]
     fn a_stop_names_a_message_of_its_batch() {
         let body = b"\xa2\x06\x00\xc2\x3e\x09\x08\x02\x12\x03a\nb\x18\x01";
-        let stop = BatchStop { handled: 2, error: "a b".to_owned(), cause: StopCause::Rejection };
+        let stop = BatchStop { handled: 2, error: Failure::new("a b"), cause: StopCause::Rejection };
         assert_eq!(BatchStop::read(body, 3).unwrap(), Some(stop));
         assert!(matches!(
             BatchStop::read(body, 2),

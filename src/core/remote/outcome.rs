@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use super::call::{AttemptFailure, AttemptFailureKind, CallOutcome};
 use super::config::RetryPolicy;
+use crate::admin::failure::Failure;
 
 /// The result of an attempt. It contains all that a caller needs from the [`CallOutcome`].
 pub type AttemptResult = Result<EncodedReply, AttemptFailure>;
@@ -78,7 +79,7 @@ fn check_response(
         // A 500 with a text body is a function's exception. Its text comes first, because `fogfun status`
         // shows only the beginning of an error.
         (500, Some(content_type)) if content_type.starts_with("text/plain") && !body.is_empty() => {
-            format!("{} (status 500)", printable(body))
+            return Err(AttemptFailure::raised(Failure::new(printable(body)).with_detail("status 500")));
         }
         _ => format!("status {status}{}", excerpt(body)),
     };

@@ -61,7 +61,7 @@ impl<'a> BatchRequest<'a> {
     /// FogFun's limits.
     pub fn message(&self, position: usize) -> Option<Envelope> {
         let (caller, argument) = read_invocation(self.invocations.get(position)?).ok()?;
-        Some(Envelope { caller: caller.to_address().ok(), value: argument.to_typed_value(), headers: None })
+        Some(Envelope::new(caller.to_address().ok(), argument.to_typed_value(), None))
     }
 
     /// Returns the value of a state in the request. The outer `None` means that the request does not list the

@@ -59,7 +59,7 @@ fn address(function_type: TypeName, id: &str) -> Address {
 }
 
 fn letter(caller: Option<Address>, argument: TypedValue) -> Envelope {
-    Envelope { caller, value: argument, headers: None }
+    Envelope::new(caller, argument, None)
 }
 
 fn state_value(typename: &str, value: impl Into<Payload>, expires_at_ms: Option<u64>) -> StateValue {

@@ -7,11 +7,12 @@
 //! Counter         uint
 //! State           [0 type name, 1 bytes, 2 expiry time or null, 3 unknown fields]
 //! Mailbox         [0 caller, 1 type name, 2 bytes or null if absent, 3 headers or null, 4 unknown fields,
-//!                  5 tag of a timer, if it has one]
+//!                  5 tag of a timer or null, 6 id of the call that sent it, if it has one]
 //! Unsent          [0 target, 1 message as under Mailbox]
 //! Delayed         [0 target, 1 message as under Mailbox, 2 token or null]
 //! AsyncOperation  [0 operation, 1 its request as a message under Mailbox]
-//! DeadLetter      [0 message as under Mailbox, 1 reason, 2 attempts, 3 time, 4 kind of reason]
+//! DeadLetter      [0 message as under Mailbox, 1 reason, 2 attempts, 3 time, 4 kind of reason,
+//!                  5 detail of the reason, 6 site]
 //! Dropped         uint
 //! Announced       not CBOR: expiry time and mark, 8 bytes of hash, then a topic
 //! Seen            not CBOR: expiry time and mark, 8 bytes per id (XXH3-64, big-endian), oldest first
@@ -28,6 +29,7 @@ use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 
 use crate::admin::ended;
+use crate::admin::failure::Failure;
 use crate::admin::{DeadLetterKind, windows};
 use crate::value::message::Headers;
 use crate::value::payload::allocation_bytes;
@@ -63,9 +65,21 @@ pub struct Envelope {
     pub caller: Option<Address>,
     pub value: TypedValue,
     pub headers: Option<Arc<Headers>>,
+    /// The call that sent the message, if the journal has recorded it. Programs never see it.
+    pub cause: Option<CallId>,
 }
 
+/// Names a recorded call among those of its address's id. It is the call's runtime time in microseconds, or
+/// slightly more if an earlier call has taken that number.
+pub type CallId = NonZeroU64;
+
 impl Envelope {
+    /// Returns a message without a known cause.
+    #[inline]
+    pub fn new(caller: Option<Address>, value: TypedValue, headers: Option<Arc<Headers>>) -> Self {
+        Self { caller, value, headers, cause: None }
+    }
+
     /// When the node accepted the record, in Unix milliseconds, if it recorded that time.
     pub fn time_ms(&self) -> Option<u64> {
         self.headers.as_ref()?.time_ms()
@@ -101,7 +115,8 @@ impl TimerCancellationTag {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeadLetter {
     pub letter: Envelope,
-    pub reason: String,
+    /// It has no traceback.
+    pub reason: Failure,
     /// The category of the reason for the failure, in one word.
     pub kind: SmolStr,
     pub attempts: u32,
@@ -187,7 +202,7 @@ pub fn decode_delayed_token(bytes: &[u8]) -> Option<Option<&str>> {
 }
 
 pub fn encode_operation(operation: &TypeName, request: &TypedValue, out: &mut Vec<u8>) {
-    let letter = Envelope { caller: None, value: request.clone(), headers: None };
+    let letter = Envelope::new(None, request.clone(), None);
     encode(&OperationOnDisk { operation: operation.as_str(), letter: (&letter).into() }, out);
 }
 
@@ -198,16 +213,27 @@ pub fn decode_operation(bytes: &[u8]) -> Option<(TypeName, TypedValue)> {
 
 pub fn encode_dead_letter(dead: &DeadLetter, out: &mut Vec<u8>) {
     let DeadLetter { letter, reason, kind, attempts, at_ms } = dead;
-    let attempts = *attempts;
-    let at_ms = *at_ms;
-    encode(&DeadLetterOnDisk { letter: letter.into(), reason, attempts, at_ms, kind: Some(kind) }, out);
+    let on_disk = DeadLetterOnDisk {
+        letter: letter.into(),
+        reason: &reason.cause,
+        attempts: *attempts,
+        at_ms: *at_ms,
+        kind: Some(kind),
+        detail: reason.detail.as_deref(),
+        site: reason.site,
+    };
+    encode(&on_disk, out);
 }
 
 pub fn decode_dead_letter(bytes: &[u8]) -> Option<DeadLetter> {
     let dead: DeadLetterOnDisk<'_> = minicbor::decode(bytes).ok()?;
     Some(DeadLetter {
         letter: dead.letter.into_envelope()?,
-        reason: dead.reason.into(),
+        reason: Failure {
+            detail: dead.detail.map(str::to_owned),
+            site: dead.site,
+            ..Failure::new(dead.reason)
+        },
         kind: dead.kind.unwrap_or(DeadLetterKind::Other.as_str()).into(),
         attempts: dead.attempts,
         at_ms: dead.at_ms,
@@ -337,6 +363,8 @@ struct EnvelopeOnDisk<'a> {
     unknown_fields: Option<&'a [u8]>,
     #[n(5)]
     timer_tag: Option<u64>,
+    #[n(6)]
+    cause: Option<CallId>,
 }
 
 const TIMER_TAG_FIELD: u64 = 5;
@@ -353,6 +381,7 @@ impl<'a> From<&'a Envelope> for EnvelopeOnDisk<'a> {
                 .map(|headers| headers.iter().map(|(name, value)| HeaderOnDisk { name, value }).collect()),
             unknown_fields: unknown_on_disk(&letter.value.unknown_fields),
             timer_tag: None,
+            cause: letter.cause,
         }
     }
 }
@@ -375,7 +404,7 @@ impl EnvelopeOnDisk<'_> {
             value: self.value.map(Payload::copy_from),
             unknown_fields: UnknownFields::copy_from(self.unknown_fields.unwrap_or_default()),
         };
-        Some(Envelope { caller, value: argument, headers })
+        Some(Envelope { caller, value: argument, headers, cause: self.cause })
     }
 }
 
@@ -422,6 +451,10 @@ struct DeadLetterOnDisk<'a> {
     /// The category of the reason. Dead letters stored in storage format 1 do not have it.
     #[b(4)]
     kind: Option<&'a str>,
+    #[b(5)]
+    detail: Option<&'a str>,
+    #[n(6)]
+    site: Option<u64>,
 }
 
 impl Envelope {
@@ -445,14 +478,14 @@ mod tests {
     fn letter() -> Envelope {
         let mut headers = Headers::new();
         headers.push("topic", "fridge/7/temperature".as_bytes());
-        Envelope {
-            caller: Some(Address::new(TypeName::from_static("a/b"), "7").unwrap()),
-            value: TypedValue {
+        Envelope::new(
+            Some(Address::new(TypeName::from_static("a/b"), "7").unwrap()),
+            TypedValue {
                 unknown_fields: UnknownFields::copy_from(b"\x22\x01x"),
                 ..TypedValue::new("io.statefun.types/int", &[13_u8, 255, 255, 255, 255][..])
             },
-            headers: Some(Arc::new(headers)),
-        }
+            Some(Arc::new(headers)),
+        )
     }
 
     #[test]
@@ -474,7 +507,8 @@ mod tests {
         encode_operation(&operation, &letter.value, &mut out);
         assert_eq!(decode_operation(&out).unwrap(), (operation, letter.value.clone()));
         out.clear();
-        let dead = DeadLetter { letter, reason: "no".into(), kind: "failed".into(), attempts: 3, at_ms: 9 };
+        let dead =
+            DeadLetter { letter, reason: Failure::new("no"), kind: "failed".into(), attempts: 3, at_ms: 9 };
         encode_dead_letter(&dead, &mut out);
         assert_eq!(decode_dead_letter(&out).unwrap(), dead);
         out.clear();
@@ -493,7 +527,7 @@ mod tests {
 
     #[test]
     fn the_tag_of_a_timer_is_an_appended_field() {
-        let letter = Envelope { caller: None, value: TypedValue::new("a/b", &b"v"[..]), headers: None };
+        let letter = Envelope::new(None, TypedValue::new("a/b", &b"v"[..]), None);
         let golden: [(_, &[u8]); 3] = [
             (None, b"\x83\xF6\x63a/b\x41v"),
             (Some(TimerCancellationTag::Cancelled), b"\x86\xF6\x63a/b\x41v\xF6\xF6\0"),
@@ -522,11 +556,11 @@ mod tests {
     #[test]
     fn an_absent_value_is_not_an_empty_one() {
         for value in [None, Some(Payload::EMPTY)] {
-            let letter = Envelope {
-                caller: None,
-                value: TypedValue { typename: "io.statefun.types/int".into(), value, ..Default::default() },
-                headers: None,
-            };
+            let letter = Envelope::new(
+                None,
+                TypedValue { typename: "io.statefun.types/int".into(), value, ..Default::default() },
+                None,
+            );
             let mut out = Vec::new();
             encode_envelope(&letter, &mut out);
             assert_eq!(decode_envelope(&out).unwrap(), letter);

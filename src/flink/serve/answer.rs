@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::admin::{AdminValue, DeadLetterKind, EventText};
 use fogfun_core::connector::REPLY_TYPE;
@@ -65,8 +66,7 @@ impl FlinkResponse {
     /// Moves all effects of an invocation of `sender`, except its state changes, into the reply to Flink.
     /// `wall_ms` is the invocation's Unix time.
     pub(super) fn add(&mut self, sender: &Address, wall_ms: u64, effects: &mut Effects) {
-        let from_sender =
-            |argument| Envelope { caller: Some(sender.clone()), value: argument, headers: None };
+        let from_sender = |argument| Envelope::new(Some(sender.clone()), argument, None);
         for Message { target, argument, .. } in effects.messages.drain(..) {
             if *target.function_type() == REPLY_TYPE {
                 self.for_node(sender.id(), &Parcel::message(&target, &from_sender(argument)));
@@ -162,7 +162,7 @@ impl FlinkResponse {
 
         let dead = DeadLetter {
             letter,
-            reason: why.to_owned(),
+            reason: Failure::new(why),
             kind: DeadLetterKind::Failed.as_str().into(),
             attempts,
             at_ms: 0,
@@ -173,7 +173,7 @@ impl FlinkResponse {
     }
 
     fn send_to_node(&mut self, address: &Address, argument: TypedValue) {
-        let envelope = Envelope { caller: Some(address.clone()), value: argument, headers: None };
+        let envelope = Envelope::new(Some(address.clone()), argument, None);
         self.for_node(address.id(), &Parcel::message(address, &envelope));
     }
 

@@ -128,11 +128,7 @@ impl<'a> Batch<'a> {
         });
         let mut headers = Headers::new();
         headers.push("topic", name.as_bytes());
-        Ok(Envelope {
-            caller: None,
-            value: argument.map_err(|error| error.to_string())?,
-            headers: Some(headers.into()),
-        })
+        Ok(Envelope::new(None, argument.map_err(|error| error.to_string())?, Some(headers.into())))
     }
 
     pub(super) fn consume(&mut self, count: usize) {

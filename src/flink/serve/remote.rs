@@ -289,7 +289,7 @@ impl RemoteExchange {
             // this message takes too long.
             (
                 CallInFlight::Messages(1, _),
-                Err(AttemptFailure { kind: AttemptFailureKind::TimedOut, text }),
+                Err(AttemptFailure { kind: AttemptFailureKind::TimedOut, text, .. }),
             ) => {
                 self.is_suspect = true;
                 (1, text)
@@ -334,12 +334,12 @@ impl RemoteExchange {
     fn on_stop(&mut self, batch: &mut Batch<'_>, stop: BatchStop) -> Option<String> {
         self.is_split = true;
         match stop.cause {
-            StopCause::Failure => Some(stop.error),
+            StopCause::Failure => Some(stop.error.to_string()),
             StopCause::ClosedWindow => None,
             StopCause::Rejection => {
                 if let Some(BatchItem::Message(letter)) = batch.peek(0) {
                     batch.failures += 1;
-                    batch.dead_letter(letter, &stop.error);
+                    batch.dead_letter(letter, &stop.error.to_string());
                 }
                 None
             }

@@ -8,7 +8,6 @@ use std::fmt;
 
 use fogfun_core::admin::AdminValue;
 use fogfun_core::admin::objects::{ArgumentTexts, Class, Method, ObjectAnswer};
-use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::suggest;
@@ -43,9 +42,7 @@ impl OperatorCallOutcome {
                 Self::Returned(AdminValue::new(JSON_TYPENAME, json.as_bytes()))
             }
             ObjectAnswer { error: Some(error), has_run: true, .. } => Self::FailedLater(error),
-            ObjectAnswer { error: Some(error), has_begun: true, .. } => {
-                Self::Interrupted(cause_first(&error))
-            }
+            ObjectAnswer { error: Some(error), has_begun: true, .. } => Self::Interrupted(error),
             ObjectAnswer { error: Some(error), is_invalid: true, .. } => Self::Invalid(error),
             ObjectAnswer { error: Some(_), is_new: true, .. } => Self::NoObject,
             ObjectAnswer { error: Some(error), .. } => Self::Failed(error),

@@ -423,10 +423,10 @@ impl ProgramRunner {
         }
         self.report(match result {
             Ok(outcome) => SupervisorInput::Attempted(number, outcome),
-            Err(AttemptFailure { kind: AttemptFailureKind::Broken, text }) => {
+            Err(AttemptFailure { kind: AttemptFailureKind::Broken, text, .. }) => {
                 SupervisorInput::Broke(number, text)
             }
-            Err(AttemptFailure { kind, text }) => {
+            Err(AttemptFailure { kind, text, .. }) => {
                 SupervisorInput::Attempted(number, CallOutcome::Failed { failure: kind, text })
             }
         });

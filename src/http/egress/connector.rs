@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::sentences::{DROPPED_BY_OPERATOR, GIVEN_UP_BY_OPERATOR};
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
@@ -53,6 +54,8 @@ pub(super) struct Egress {
     tally: UnfinishedTotals,
     /// The number of records that have left the outbox undelivered since the node started.
     undelivered: u64,
+    /// The server's refusal or the function's failure for which a record was last given up.
+    given_up: Option<Failure>,
     /// Whether the outbox had no room for the last value and no record has finished since. All senders then
     /// wait.
     is_full: bool,
@@ -94,6 +97,7 @@ impl Egress {
             outbox: DurableQueue::new(Direction::Out, next),
             tally: UnfinishedTotals::default(),
             undelivered: 0,
+            given_up: None,
             is_full: false,
             lanes,
             batches: AdaptiveBatcher::NEW,
@@ -172,6 +176,9 @@ impl Egress {
             RecordDisposition::Dead(_, failure) => {
                 let is_unfit = failure.cause == FailureCause::Unfit;
                 let kind = if is_unfit { DeadLetterKind::NotPublishable } else { DeadLetterKind::Refused };
+                if !is_unfit && finished.iter().any(|(_, record)| !record.is_question()) {
+                    self.given_up = Some(failure.value());
+                }
                 self.delete(&finished, RecordOutcome::Refused(&failure, reply.as_ref()));
                 self.dead_letter(finished, kind, &failure.text, worker);
             }
@@ -219,11 +226,14 @@ impl Egress {
         what: fn(&QueuedRecord) -> &'static str,
         worker: &mut dyn WorkerApi,
     ) {
-        for RemovedRecords { sender, records, failure } in removed {
+        for RemovedRecords { sender, records, failure, has_raised } in removed {
             for record in records {
                 let reason = what(&record.1);
                 let text = with_failure(reason, &record.1, failure.as_ref());
-                let end = if self.settings.calls_function() && !self.questions.has_own_failure(record.0) {
+                let is_held_up = self.settings.calls_function() && !self.questions.has_own_failure(record.0);
+                let end = if has_raised {
+                    RecordOutcome::Raised { reason: if is_held_up { reason } else { &text }, cause: &text }
+                } else if is_held_up {
                     RecordOutcome::HeldUp { reason, cause: &text }
                 } else {
                     RecordOutcome::GivenUp(&text)
@@ -385,6 +395,15 @@ impl Egress {
         }
         let began = self.lanes.oldest_start()?;
         [began + SLOW_CALL, began + HUNG_CALL].into_iter().find(|at| self.now < *at)
+    }
+
+    /// Returns the longest-lasting failure that a new version of the application may have caused, and the
+    /// last one for which a record was given up. A server that is down is no such failure.
+    fn failures(&self) -> Vec<Failure> {
+        let streaks = self.lanes.failure_streaks().map(|(_, streak)| streak);
+        let own = streaks.filter(|it| it.last.cause.needs_operator() != self.settings.calls_function());
+        let oldest = own.min_by_key(|streak| streak.since);
+        oldest.map(|streak| streak.last.value()).into_iter().chain(self.given_up.clone()).collect()
     }
 
     /// Returns up to two problems: the longest-lasting failure that needs the operator, and the
@@ -605,6 +624,7 @@ impl Connector for Egress {
         status.answers_questions = self.settings.answers;
         status.has_expiry = self.settings.give_up_after.is_some();
         status.published = status.published.saturating_sub(self.undelivered);
+        status.failures = self.failures();
         if self.lanes.unreachable().is_none() && self.lanes.failure_streaks().next().is_none() {
             status.unmoved_since_ms = Some(self.waits_until().as_millis());
         }

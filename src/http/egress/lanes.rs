@@ -83,6 +83,10 @@ impl SenderLane {
         self.streak.as_ref().map(|streak| &streak.last.text)
     }
 
+    fn has_raised(&self) -> bool {
+        self.streak.as_ref().is_some_and(|streak| streak.last.cause == FailureCause::Raised)
+    }
+
     fn extract(&mut self, chosen: &mut dyn FnMut(&NumberedRecord) -> bool) -> Vec<NumberedRecord> {
         let mut records = Vec::from(std::mem::take(&mut self.records));
         let extracted = records.extract_if(.., |record| chosen(record)).collect();
@@ -97,6 +101,8 @@ pub(super) struct RemovedRecords {
     pub(super) records: Vec<NumberedRecord>,
     /// The last failure that prevented the delivery of `records`.
     pub(super) failure: Option<String>,
+    /// Whether the last attempt of their sender ended with an error of the asked function.
+    pub(super) has_raised: bool,
 }
 
 /// The consecutive failed attempts to send the first record in a sender's queue.
@@ -270,12 +276,13 @@ impl SenderLanes {
     pub(super) fn skip(&mut self, SendTurn { sender, .. }: SendTurn) -> RemovedRecords {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("a turn has a lane") };
         let failure = self.unreachable.as_ref().or(lane.last_failure()).cloned();
+        let has_raised = lane.has_raised();
         let records: Vec<_> = lane.records.drain(..1).collect();
         self.go_on(sender.clone(), &records);
         if self.lanes.is_empty() {
             self.unreachable = None;
         }
-        RemovedRecords { sender, records, failure }
+        RemovedRecords { sender, records, failure, has_raised }
     }
 
     pub(super) fn park(&mut self, turn: SendTurn) {
@@ -447,7 +454,13 @@ impl SenderLanes {
                 restarted.insert(sender.clone());
             }
             let failure = self.pace.asked_pause(now).or(self.unreachable.as_ref()).or(lane.last_failure());
-            all.push(RemovedRecords { sender: sender.clone(), records, failure: failure.cloned() });
+            let has_raised = lane.has_raised();
+            all.push(RemovedRecords {
+                sender: sender.clone(),
+                records,
+                failure: failure.cloned(),
+                has_raised,
+            });
         }
         self.ready.retain(|sender| !restarted.contains(sender));
         self.ready_again.retain(|sender| !restarted.contains(sender));

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use embassy_time::Duration;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::remote::call::{self, AttemptFailureKind};
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::question::is_refusal_status;
@@ -165,6 +166,12 @@ impl RequestOutcome {
 }
 
 impl RequestFailure {
+    /// The site of a response is its status, because its body may differ for each request.
+    pub(crate) fn value(&self) -> Failure {
+        let site = self.status.map(u64::from);
+        Failure { site, ..Failure::new(&self.text) }
+    }
+
     /// Whether a bad point may have caused the failure. A 5xx other than 500 concerns the server or a
     /// gateway, not a point.
     pub(super) fn may_be_of_point(&self) -> bool {

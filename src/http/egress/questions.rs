@@ -76,6 +76,11 @@ pub(super) enum RecordOutcome<'a> {
         reason: &'a str,
         cause: &'a str,
     },
+    /// Like `HeldUp`, but the failures are errors of the asked function, and may be the question's own.
+    Raised {
+        reason: &'a str,
+        cause: &'a str,
+    },
     /// The question waited so long for its turn that it is not sent.
     TooLate,
 }
@@ -175,7 +180,9 @@ impl OpenQuestions {
         let (mut answer, reply) = match end {
             RecordOutcome::Taken(reply) => (question.answer(), reply),
             RecordOutcome::Refused(failure, reply) => (failed(&failure.text), reply),
-            RecordOutcome::GivenUp(reason) | RecordOutcome::HeldUp { reason, .. } => (failed(reason), None),
+            RecordOutcome::GivenUp(reason)
+            | RecordOutcome::HeldUp { reason, .. }
+            | RecordOutcome::Raised { reason, .. } => (failed(reason), None),
             RecordOutcome::TooLate => (failed(TOO_LATE), None),
         };
         if let Some(reply) = reply {
@@ -192,6 +199,10 @@ impl OpenQuestions {
                 if failure.is_of_request() { QuestionEnd::Refused } else { QuestionEnd::Ordinary }
             }
             RecordOutcome::TooLate => QuestionEnd::Overload,
+            RecordOutcome::Raised { .. } => QuestionEnd::Raised,
+            RecordOutcome::Refused(failure, _) if failure.cause == FailureCause::Raised => {
+                QuestionEnd::Raised
+            }
             _ if answer.failure.is_none() => QuestionEnd::Ordinary,
             RecordOutcome::Taken(Some(reply)) if reply.is_of_function() => QuestionEnd::Unread,
             _ if progress.is_crowded => match self.last_crowded.replace(asker.clone()) {
@@ -202,7 +213,9 @@ impl OpenQuestions {
         };
 
         let cause = match end {
-            RecordOutcome::HeldUp { cause, .. } => Some(cause.to_owned()),
+            RecordOutcome::HeldUp { cause, .. } | RecordOutcome::Raised { cause, .. } => {
+                Some(cause.to_owned())
+            }
             _ => answer.failure.clone(),
         };
         self.answers.push(FinishedQuestion { asker, answer, meaning, cause });

@@ -163,7 +163,7 @@ impl QueuedRecord {
         };
         let value = stored.value.map(|bytes| Payload::copy_from(bytes));
         let argument = TypedValue { typename: stored.typename.into(), value, ..TypedValue::default() };
-        let envelope = Envelope { caller, value: argument, headers: None };
+        let envelope = Envelope::new(caller, argument, None);
         let record =
             Self::new(format, &envelope, MessageId::from_text(stored.message_id)?, |_| stored.time_ms)
                 .ok()?;
@@ -272,7 +272,7 @@ impl QueuedRecord {
         if let Some(time_ms) = self.time_ms {
             Headers::stamp(&mut headers, time_ms);
         }
-        Envelope { caller: self.caller, value: self.value, headers }
+        Envelope::new(self.caller, self.value, headers)
     }
 
     pub(super) fn message_id(&self) -> MessageId {
@@ -324,7 +324,7 @@ mod tests {
 
     fn record(format: BodyFormat, id: &str, value: TypedValue) -> QueuedRecord {
         let caller = Address::new(TypeName::from_static("a/b"), id).ok();
-        let envelope = Envelope { caller, value, headers: None };
+        let envelope = Envelope::new(caller, value, None);
         QueuedRecord::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)).unwrap()
     }
 
@@ -397,7 +397,7 @@ mod tests {
         let refusal = |format, caller| {
             let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
             let value = TypedValue::new(QUESTION_TYPENAME, &json[..]);
-            let envelope = Envelope { caller, value, headers: None };
+            let envelope = Envelope::new(caller, value, None);
             match QueuedRecord::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| {
                 Some(1_000)
             }) {

@@ -1,10 +1,11 @@
 //! Which call a search names as the cause of another, when equal messages wait in a mailbox.
 
 use fogfun_core::admin::CallEntry;
+use fogfun_core::state::value::CallId;
 
 use super::*;
 
-fn changed(bytes: &[u8], change: impl Fn(&mut RecordedCall)) -> Vec<u8> {
+pub(super) fn changed(bytes: &[u8], change: impl Fn(&mut RecordedCall)) -> Vec<u8> {
     let entry = JournalEntry::decode_all(bytes).unwrap().remove(0);
     let JournalEvent::Call(mut call) = entry.event.clone() else { panic!("no call") };
     change(&mut call);
@@ -13,12 +14,24 @@ fn changed(bytes: &[u8], change: impl Fn(&mut RecordedCall)) -> Vec<u8> {
     bytes
 }
 
-fn room(second: u64, reading: &str) -> Vec<u8> {
-    call(second, None, "room", reading, sends("x", "cold", None))
+fn id_at(second: u64) -> Option<CallId> {
+    CallId::new(second * 1_000_000 + 1)
 }
 
-fn heater(second: u64, effects: Vec<RecordedEffect>) -> Vec<u8> {
-    call(second, Some("room"), "x", "cold", effects)
+/// Gives a call its id, and its message the call at the second `cause` as its cause.
+pub(super) fn caused(bytes: &[u8], second: u64, cause: Option<u64>) -> Vec<u8> {
+    changed(bytes, |call| {
+        call.id = id_at(second);
+        call.messages[0].cause = cause.and_then(id_at);
+    })
+}
+
+fn room(second: u64, reading: &str) -> Vec<u8> {
+    caused(&call(second, None, "room", reading, sends("x", "cold", None)), second, None)
+}
+
+fn heater(second: u64, cause: u64, effects: Vec<RecordedEffect>) -> Vec<u8> {
+    caused(&call(second, Some("room"), "x", "cold", effects), second, Some(cause))
 }
 
 fn cause_seconds(call: &CallEntry) -> Vec<u64> {
@@ -33,9 +46,10 @@ fn chains(found: &IdCalls) -> Vec<(u64, Vec<u64>)> {
 #[test]
 fn a_switch_is_caused_by_the_first_of_several_equal_messages() {
     let readings = (0..).zip(["19.9", "19.5", "19.0", "18.2"]).map(|(second, text)| room(second, text));
-    let switch = heater(4, vec![state("power", "true", None, Some("false"))]);
-    let data =
-        stored(readings.chain([switch]).chain((5..8).map(|second| heater(second, Vec::new()))).collect());
+    let switch = heater(4, 0, vec![state("power", "true", None, Some("false"))]);
+    let data = stored(
+        readings.chain([switch]).chain((5..8).map(|second| heater(second, second - 4, Vec::new()))).collect(),
+    );
 
     for query in [
         CallQuery { text: Some("power".into()), ..CallQuery::default() },
@@ -48,9 +62,9 @@ fn a_switch_is_caused_by_the_first_of_several_equal_messages() {
 }
 
 #[test]
-fn a_call_after_the_queried_period_counts_also_in_the_next_file() {
+fn a_cause_is_found_also_in_the_next_file() {
     let data = Data::new();
-    let bodies = [room(0, "19.9"), room(1, "19.5"), heater(2, Vec::new()), heater(4, Vec::new())];
+    let bodies = [reading(0), room(1, "19.5"), heater(2, 0, Vec::new()), room(0, "19.9")];
     for (number, body) in (0..).zip(bodies) {
         let from_unix_ms = number * 1000;
         let head = BlockHeader {
@@ -66,31 +80,52 @@ fn a_call_after_the_queried_period_counts_also_in_the_next_file() {
     assert_eq!(JournalDirectory::new(data.path()).list().unwrap().len(), 2);
 
     let found = search(&data, None, CallQuery { until_unix_ms: Some(2_000), ..CallQuery::default() });
-    assert_eq!(chains(&found), [(2, vec![0])]);
+    assert_eq!(chains(&found)[0], (2, vec![0]));
 }
 
 #[test]
-fn a_dead_letter_and_its_retry_have_one_cause_and_shift_no_other() {
-    let ended = |second, outcome: fn(String) -> RecordedOutcome| {
-        changed(&heater(second, Vec::new()), |call| call.outcome = outcome("no".into()))
+fn a_cause_that_the_journal_lacks_is_unknown_and_a_batch_ends_the_chain() {
+    let of_old_release = call(3, Some("room"), "x", "cold", Vec::new());
+    let batch = changed(&caused(&call(4, Some("x"), "room", "", Vec::new()), 4, Some(2)), |call| {
+        call.messages.push(call.messages[0].clone());
+    });
+    let calls = [room(0, "19.9"), heater(2, 1, Vec::new()), of_old_release, batch, heater(5, 4, Vec::new())];
+    let found =
+        search(&stored([&calls[..], &[heater(6, 0, Vec::new())]].concat()), None, CallQuery::default());
+
+    assert_eq!(chains(&found), [(6, vec![0]), (5, vec![4]), (3, vec![]), (2, vec![])]);
+    let unknown: Vec<_> = found.calls.iter().map(|call| call.has_unknown_cause).collect();
+    assert_eq!(unknown, [false, true, true, true]);
+}
+
+#[test]
+fn each_failure_shows_the_traceback_of_its_site() {
+    let failure = |second, id, site, traceback: Option<&str>| {
+        changed(&call(second, None, id, "", Vec::new()), |call| {
+            call.outcome = RecordedOutcome::Failed("no".into());
+            call.site = Some(site);
+            call.traceback = traceback.map(str::to_owned);
+        })
     };
     let data = stored(vec![
-        room(0, "19.9"),
-        room(1, "19.5"),
-        ended(2, RecordedOutcome::Failed),
-        ended(3, RecordedOutcome::GivenUp),
-        heater(4, Vec::new()),
-        room(5, "19.0"),
-        heater(6, Vec::new()),
-        changed(&heater(7, Vec::new()), |call| call.is_retry = Some(true)),
+        failure(0, "other", 1, Some("one")),
+        failure(1, "x", 2, Some("two")),
+        failure(2, "x", 1, None),
+        failure(3, "x", 3, None),
     ]);
-    let expected = [(7, vec![0]), (6, vec![5]), (4, vec![1]), (2, vec![0])];
-    assert_eq!(chains(&search(&data, None, CallQuery::default())), expected);
+    let found = search(&data, None, CallQuery::default());
+    let tracebacks: Vec<_> = found.calls.iter().map(|call| call.traceback.as_deref()).collect();
+    assert_eq!(tracebacks, [None, Some("one"), Some("two")]);
 }
 
 #[test]
 fn calls_of_one_millisecond_are_told_apart_by_their_rank() {
-    let calls = [room(0, "19.9"), room(0, "19.5"), heater(0, Vec::new()), heater(0, Vec::new())];
+    let calls = [
+        room(0, "19.9"),
+        caused(&room(0, "19.5"), 1, None),
+        caused(&heater(0, 0, Vec::new()), 2, Some(0)),
+        caused(&heater(0, 0, Vec::new()), 3, Some(1)),
+    ];
     let found = search(&stored(vec![calls.concat()]), None, CallQuery::default());
     let ranks: Vec<_> = found.calls.iter().map(|call| (call.rank, call.causes[0].rank)).collect();
     assert_eq!(ranks, [(0, 0), (1, 1)]);
@@ -131,7 +166,11 @@ impl RandomHistory {
 
     fn call_room(&mut self, id: &'static str) {
         let second = self.calls.len() as u64;
-        self.calls.push(call(second, None, id, "reading", sends("heater", "cold", None)));
+        self.calls.push(caused(
+            &call(second, None, id, "reading", sends("heater", "cold", None)),
+            second,
+            None,
+        ));
         self.mailboxes[0].push_back((id, vec![second]));
     }
 
@@ -139,7 +178,11 @@ impl RandomHistory {
         let second = self.calls.len() as u64;
         let Some((sender, causes)) = self.mailboxes[0].pop_front() else { return };
         let effects = if passes_on { sends("x", "on", None) } else { Vec::new() };
-        self.calls.push(call(second, Some(sender), "heater", "cold", effects));
+        self.calls.push(caused(
+            &call(second, Some(sender), "heater", "cold", effects),
+            second,
+            Some(causes[0]),
+        ));
         if passes_on {
             self.mailboxes[1].push_back(("heater", [vec![second], causes].concat()));
         }
@@ -149,7 +192,7 @@ impl RandomHistory {
         let second = self.calls.len() as u64;
         let Some((sender, causes)) = self.mailboxes[1].pop_front() else { return };
         let effects = Vec::from_iter(switches.then(|| state("power", "true", None, Some("false"))));
-        self.calls.push(call(second, Some(sender), "x", "on", effects));
+        self.calls.push(caused(&call(second, Some(sender), "x", "on", effects), second, Some(causes[0])));
         self.chains.insert(0, (second, causes));
         if switches {
             self.switches.push(second);

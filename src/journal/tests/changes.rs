@@ -139,8 +139,8 @@ fn the_last_change_has_its_causes_and_only_the_gaps_and_expiries_after_it() {
     let effects = vec![state("power", "true", Some(3_500), None), state("other", "1", Some(3_500), None)];
     let data = stored(vec![
         [gap(0), baseline("x")].concat(),
-        call(1, None, "door", "open", sends("x", "on", None)),
-        call(2, Some("door"), "x", "on", effects),
+        causes::caused(&call(1, None, "door", "open", sends("x", "on", None)), 1, None),
+        causes::caused(&call(2, Some("door"), "x", "on", effects), 2, Some(1)),
         reading(3),
         gap(4),
         reading(5),
@@ -177,8 +177,9 @@ fn steps_keep_a_short_pulse_among_thousands_of_writes() {
 }
 
 #[test]
-fn steps_span_all_calls_and_begin_with_the_default() {
-    let body = [reading(1), writes(5, None, &["true"]), reading(9)].concat();
+fn steps_span_all_calls_and_begin_with_the_default_when_the_object_is_created() {
+    let creation = call(1, None, "x", "", vec![state("room", "\"hall\"", None, None)]);
+    let body = [reading(0), creation, writes(5, None, &["true"]), reading(9)].concat();
     assert_eq!(steps(body, 10), [(1, false), (5, true), (9, true)]);
 }
 

@@ -73,7 +73,7 @@ fn eight_minutes_keep_their_shape_in_a_search_since_midnight() {
 
     let found = charted(&calls, seconds.end, CallQuery { since_unix_ms: Some(0), ..CallQuery::default() });
     let recorded: Line = seconds.map(|second| (second, Some(sine(second)))).collect();
-    assert_eq!(line(&found, "level")[1..=480], recorded);
+    assert_eq!(line(&found, "level")[..480], recorded);
     let on = TypedValue::from(true);
     let on = Some(AdminValue::new(&on.typename, on.bytes()));
     assert_eq!(found.steps[0].points.iter().filter(|point| point.value == on).count(), 6);
@@ -116,8 +116,11 @@ fn a_spike_and_a_short_outage_survive_among_thousands_of_values() {
 #[test]
 fn a_number_begins_with_its_earlier_value_or_its_default() {
     for (before, first) in [(None, 20.0), (Some("18"), 18.0)] {
-        let found =
-            charted(&[reading(1), write(5, "set_point", before, "25"), reading(9)], 10, CallQuery::default());
+        let found = charted(
+            &[write(1, "level", None, "1"), write(5, "set_point", before, "25"), reading(9)],
+            10,
+            CallQuery::default(),
+        );
         assert_eq!(line(&found, "set_point"), [(1, Some(first)), (5, Some(25.0)), (9, Some(25.0))]);
     }
 }
@@ -198,4 +201,28 @@ fn the_charts_have_the_gaps_before_the_listed_calls() {
     let found =
         charted(&calls, 10, CallQuery { since_unix_ms: Some(0), calls_max: Some(2), ..CallQuery::default() });
     assert_eq!((found.gaps.len(), found.chart_gaps.len()), (0, 1));
+}
+
+#[test]
+fn a_period_that_begins_after_a_removal_shows_no_default() {
+    let removal = call(3, None, "x", "", ["set_point", "level", "price"].map(delete).into());
+    let calls =
+        [baseline("x"), write(1, "set_point", None, "25"), removal, write(6, "set_point", None, "26")];
+    let found = charted(&calls, 10, CallQuery { since_unix_ms: Some(4_000), ..CallQuery::default() });
+    assert_eq!(line(&found, "set_point"), [(6, Some(26.0)), (6, Some(26.0))]);
+}
+
+#[test]
+fn a_steady_field_has_a_flat_line_until_it_expires() {
+    let expiring = call(2, None, "x", "", vec![state("level", "3", Some(8_000), None)]);
+    let calls =
+        [baseline("x"), write(1, "set_point", None, "25"), expiring, reading(5), reading(7), reading(9)];
+    for query in [
+        CallQuery { since_unix_ms: Some(4_000), ..CallQuery::default() },
+        CallQuery { calls_max: Some(2), ..CallQuery::default() },
+    ] {
+        let found = charted(&calls, 10, query);
+        assert_eq!(line(&found, "set_point"), [(5, Some(25.0)), (9, Some(25.0))]);
+        assert_eq!(line(&found, "level"), [(5, Some(3.0)), (8, None), (9, None)]);
+    }
 }

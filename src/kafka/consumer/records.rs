@@ -128,7 +128,7 @@ fn undecoded(headers: &Headers, key: Option<&[u8]>, value: Option<&Bytes>) -> En
     }
     let mut argument = TypedValue::new(UNDECODED_TYPENAME, Payload::EMPTY);
     argument.value = value.cloned().map(Payload::from);
-    Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
+    Envelope::new(None, argument, Some(Arc::new(headers)))
 }
 
 fn invalid(kind: DeadLetterKind, text: &str) -> UndecodableReason {

@@ -67,7 +67,7 @@ impl Record {
         number: u64,
         outgoing: &OutgoingValue<'_>,
     ) -> Result<(SmolStr, Self), RecordError> {
-        let Envelope { caller, value: argument, headers } = outgoing.envelope;
+        let Envelope { caller, value: argument, headers, .. } = outgoing.envelope;
         let caller = caller.as_ref().map_or("", |caller| caller.id()).as_bytes();
         let (topic, key, value) = match argument.typename.as_str() {
             KAFKA_PRODUCER_RECORD => {
@@ -118,7 +118,7 @@ impl Record {
             headers.push(TOMBSTONE, &b"true"[..]);
         }
         let argument = TypedValue::new(KAFKA_PRODUCER_RECORD, record.encode());
-        Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
+        Envelope::new(None, argument, Some(Arc::new(headers)))
     }
 
     /// The partition that Java's producer chooses for the key. Records without a key go to one partition for

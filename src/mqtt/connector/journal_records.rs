@@ -53,5 +53,5 @@ pub fn decode_again(
     if let Some(time_ms) = recorded.time_ms() {
         Headers::stamp(&mut decoded.headers, time_ms);
     }
-    Ok(Envelope { caller: None, value: decoded.value, headers: decoded.headers })
+    Ok(Envelope::new(None, decoded.value, decoded.headers))
 }

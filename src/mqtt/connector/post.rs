@@ -175,10 +175,7 @@ mod tests {
         ] {
             let value = post.clone().into_value();
             assert_eq!(value.bytes(), bytes);
-            assert_eq!(
-                SessionMessage::from_envelope(&Envelope { caller: None, value, headers: None }),
-                Some(post)
-            );
+            assert_eq!(SessionMessage::from_envelope(&Envelope::new(None, value, None)), Some(post));
         }
     }
 }

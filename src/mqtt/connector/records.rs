@@ -219,7 +219,7 @@ pub(super) fn letter_of(record: &OutboxRecord) -> Envelope {
     let mut again =
         MqttRecord::new(record.topic.clone(), &*record.payload).qos(record.qos).retain(record.retain);
     again.properties = record.published_properties().to_vec();
-    Envelope { caller: None, value: again.into(), headers: Some(Arc::new(headers)) }
+    Envelope::new(None, again.into(), Some(Arc::new(headers)))
 }
 
 /// Makes a dead letter of a result in an ingress's outbox, whose egress no longer shares the session. A retry
@@ -227,11 +227,7 @@ pub(super) fn letter_of(record: &OutboxRecord) -> Envelope {
 pub(super) fn dead_letter_shared(record: OutboxRecord, reason: &str, worker: &mut dyn WorkerApi) {
     let mut headers = Headers::new();
     headers.push("topic", record.topic.as_bytes());
-    let letter = Envelope {
-        caller: None,
-        value: SessionMessage::Result(record).into_value(),
-        headers: Some(Arc::new(headers)),
-    };
+    let letter = Envelope::new(None, SessionMessage::Result(record).into_value(), Some(Arc::new(headers)));
     worker.dead_letter(letter, DeadLetterReason::new(DeadLetterKind::Refused, reason));
 }
 
@@ -249,7 +245,7 @@ fn envelope_of(publish: &ReceivedPublish, route: Option<&str>) -> Envelope {
         headers.push(&format!("property.{name}"), value.as_bytes());
     }
     let argument = TypedValue::new(UNDECODED_TYPENAME, Payload::from(publish.payload.clone()));
-    Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
+    Envelope::new(None, argument, Some(Arc::new(headers)))
 }
 
 /// The inverse of [`envelope_of`], for routing a record again.

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_http::egress::{DeliveryCall, DeliveryOutcome, FunctionEgressConfig};
 use fogfun_worker::io::WorkerInput;
@@ -95,7 +96,7 @@ impl Simulation {
 
     fn write_rows(&mut self, table: &str, rows: &[TableRow]) -> DeliveryOutcome {
         if !self.is_healing && self.deliveries.down_until.is_some_and(|until| self.now < until) {
-            return DeliveryOutcome::Failed("the database is down".to_owned());
+            return DeliveryOutcome::Failed(Failure::new("the database is down"));
         }
 
         let fails = self.chance(self.plan.faults.endpoint_fails_one_in);
@@ -106,9 +107,9 @@ impl Simulation {
         }
 
         match self.deliveries.database.insert(table, &rows[..written]) {
-            _ if fails => DeliveryOutcome::Failed("the connection broke".to_owned()),
+            _ if fails => DeliveryOutcome::Failed(Failure::new("the connection broke")),
             Ok(()) => DeliveryOutcome::Returned,
-            Err(ConstraintViolation) => DeliveryOutcome::Refused("bad value".to_owned()),
+            Err(ConstraintViolation) => DeliveryOutcome::Refused(Failure::new("bad value")),
         }
     }
 

@@ -11,12 +11,11 @@ use std::rc::Rc;
 
 use embassy_time::Instant;
 use fogfun_cluster::{MemberInput, RaftInput, ReplicatedInput};
-use fogfun_core::value::message::Message;
 use fogfun_engine::coordinator::CoordinatorInput;
 use fogfun_mqtt::client::session::ConnectorInput;
 use fogfun_mqtt::fake_broker::BrokerInput;
 use fogfun_store::{StoreCommand, StoreEvent};
-use fogfun_worker::io::{Broadcast, ChannelItem, WorkerInput};
+use fogfun_worker::io::{AddressedEnvelope, Broadcast, ChannelItem, WorkerInput};
 
 use super::event::ProgramEvent;
 use super::{BoardEvent, BoardIndex, Event};
@@ -257,12 +256,12 @@ impl HashBuffer {
         }
     }
 
-    fn message(&mut self, message: &Message) {
+    fn message(&mut self, message: &AddressedEnvelope) {
         self.number(0);
         self.bytes(message.target.function_type().as_str().as_bytes());
         self.bytes(message.target.id().as_bytes());
-        self.bytes(message.argument.typename.as_bytes());
-        self.bytes(message.argument.bytes());
+        self.bytes(message.envelope.value.typename.as_bytes());
+        self.bytes(message.envelope.value.bytes());
     }
 
     fn member(&mut self, start: u64, input: &MemberInput) {

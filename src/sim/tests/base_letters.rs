@@ -60,7 +60,7 @@ fn envelope_key(arrival: u64) -> Vec<u8> {
 
 fn letter() -> Vec<u8> {
     let mut bytes = Vec::new();
-    let letter = Envelope { caller: None, value: TypedValue::from("counts"), headers: None };
+    let letter = Envelope::new(None, TypedValue::from("counts"), None);
     encode_envelope(&letter, &mut bytes);
     bytes
 }

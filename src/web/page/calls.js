@@ -78,5 +78,11 @@ export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " 
     after == null ? "cleared" : [was != null && `${was} → `, h("strong", after)]);
 
 /** One step of a chain of causes. The next step has sent its message. */
-export const causeRow = (cause, i, chain) => h("li", h("time", exactly(cause.at_ms)), " ", callLink(cause), " received ",
-    h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from, chain[i + 1]));
+const causeRow = (cause, i, chain) => h("li", h("time", exactly(cause.at_ms)), " ", callLink(cause), " received ",
+    cause.batch_size > 1
+        ? `a batch of ${cause.batch_size} messages`
+        : [h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from, chain[i + 1])]);
+
+/** Lists the steps of a call's chain, and says so if the journal does not have its beginning. */
+export const causeList = (steps, call) => h("ol", steps.map(causeRow),
+    call.has_unknown_cause && h("li.soft", "The journal cannot name the call that came before."));

@@ -2,7 +2,7 @@
 // page asks only after a click or a new change.
 
 import { explain, get, pathOf } from "./api.js";
-import { causeRow, changedParts, changeRow } from "./calls.js";
+import { causeList, changedParts, changeRow } from "./calls.js";
 import { h } from "./dom.js";
 import { COMMIT_MS_MAX, SEARCH_MS_MAX } from "./search.js";
 import { inState, labelled } from "./values.js";
@@ -89,6 +89,6 @@ function changeOf(field, call) {
         changes.length
             ? changedParts(changes, { fields: [field] }).slice(0, PARTS_MAX).map(changeRow)
             : h("p.soft", "The call wrote too many states to show this one."),
-        h("div.causes.small", h("span.soft", "Caused by"), h("ol", [call, ...call.causes].map(causeRow))),
+        h("div.causes.small", h("span.soft", "Caused by"), causeList([call, ...call.causes], call)),
     ];
 }

@@ -69,6 +69,7 @@ function show(group, page) {
         h("div",
             h("h2", say(sentence(headline))),
             detail && h("p.small.soft", say(detail)),
+            isFunction(type) && h("p.small", h("a", { href: way("why", type, group.newest_id) }, "See the newest failed call")),
             h("p.soft", h("span.need", many(count, "message")), ` since ${clock(first)}`, target, topic != null && [" on ", h("code", topic)]),
             h("p", hint ? say(hint) : `Fix ${isFunction(type) ? "its state or the function" : "the cause"}, then send them again. Drop bad or late ones.`),
             page.mayChange && (dropping === key ? sure(group, page) : actions(group, page))),

@@ -1,13 +1,13 @@
 // The Why view: recorded calls of one id or of all ids, each with its causes, message and effects or error.
 
-import { causeRow, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
+import { causeList, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
 import { find, h } from "./dom.js";
 import * as lastChange from "./changes.js";
 import { optionsOf, Search } from "./search.js";
 import { charts } from "./series.js";
 import { fieldsOf } from "./table.js";
 import { fieldOf, inFull, inState, inWords, labelled } from "./values.js";
-import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, tidied, timeOfDay, typeName, unrecorded, until, way } from "./words.js";
+import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, timeOfDay, typeName, unrecorded, until, way } from "./words.js";
 
 const NO_FILTER = { since: "", until: "", find: "" };
 /** The most changes and outputs in a collapsed row. The expanded row shows all. */
@@ -228,9 +228,9 @@ function full(call, page) {
             ? changes.map((change) => h("div", h("span.soft", placeOf(change)), h("pre.was", inFull(change.was)), h("pre", inFull(change.now))))
             : h("p", "unchanged")),
         h("div", failed != null
-            ? [h("h3", "Why it failed"), h("pre", tidied(failed))]
+            ? [h("h3", "Why it failed"), h("pre", failed), call.traceback && h("pre", call.traceback)]
             : [h("h3", "Sent"), sent.length ? sent.map(({ to, value }) => h("pre", `${to} ${inFull(value)}`)) : h("p", "nothing")],
         took != null && h("p.soft", `took ${took < 1000 ? `${number(took)} µs` : `${number(took / 1000)} ms`}`),
         page.id == null && h("a", { href: way("why", type, id) }, `All calls of this ${nounOf(type)}`)),
-        causes.length > 0 && h("div.causes", h("h3", "Caused by"), h("ol", causes.map(causeRow))));
+        (causes.length > 0 || call.has_unknown_cause) && h("div.causes", h("h3", "Caused by"), causeList(causes, call)));
 }

@@ -73,13 +73,11 @@ export function bytes(count) {
 
 /** Renders the parts of a text that are in backticks as quotations, or as code if they are commands. */
 export function say(text) {
-    const parts = tidied(text).split("`");
+    const parts = text.split("`");
     return parts.length % 2 ? parts.map((part, i) => (i % 2 ? h(part.startsWith("fogfun ") ? "code" : "q", part) : part)) : text;
 }
 /** Like `say`, and adds a full stop if the text has none. */
-export const saySentence = (text) => [say(text), /[.!?…]$/.test(tidied(text)) ? "" : "."];
-/** Drops what tells the reader nothing: the HTTP status of every exception, and the module of `Reject`. */
-export const tidied = (text) => text.replace(" (status 500)", "").replace("fogfun.Reject: ", "Reject: ");
+export const saySentence = (text) => [say(text), /[.!?…]$/.test(text) ? "" : "."];
 /** Capitalises a text, unless it begins with a name, such as that of a topic or an exception. */
 export const sentence = (text) => (/^[a-z]+( |$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text);
 

@@ -12,7 +12,8 @@ use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, address_of};
 
-use crate::channels::{credit_of, join};
+use crate::channels::credit_of;
+use crate::io::AddressedEnvelope;
 use crate::task_error::TaskError;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
 
@@ -147,10 +148,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if is_record {
             self.retry_connector_letter(now, &target, dead.letter);
         } else {
-            let message = join(target, dead.letter);
+            let message = AddressedEnvelope { target, envelope: dead.letter };
             self.epochs.add_dirty(credit_of(&message) as usize);
             let group = message.target.key_group();
-            self.journal.retried(group, self.storage.arrivals()[group.index()] + 1);
             self.deliver(now, group, message);
         }
         outcome.count += 1;

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use fogfun_core::admin::failure::site_of_text;
 use fogfun_core::admin::{
     AdminReply, AdminValue, DeadLetterEntry, DeadLetterFilter, DeadLetterGroup, DeadLetterKind,
 };
@@ -105,7 +106,8 @@ impl<B: BaseRead> DeadLetterView<'_, B> {
                 topic: topic.map(str::to_owned),
                 pattern: pattern_of(self.application, &dead),
                 value: short(&dead.letter.value),
-                reason: dead.reason,
+                failure: dead.reason,
+                newest_id: id.to_owned(),
                 kind: dead.kind.into(),
                 count: 1,
                 first_at_ms: dead.at_ms,
@@ -272,7 +274,7 @@ impl<'a> ParsedLetterFilter<'a> {
     }
 
     fn has_cause(&self, application: &dyn Wiring, function_type: &str, id: &str, dead: &DeadLetter) -> bool {
-        self.reason.is_none_or(|wanted| dead.kind == wanted || dead.reason.contains(wanted))
+        self.reason.is_none_or(|wanted| dead.kind == wanted || dead.reason.to_string().contains(wanted))
             && self.letter_group.is_none_or(|wanted| wanted == cause_of(application, function_type, id, dead))
     }
 }
@@ -285,7 +287,7 @@ fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLe
         id: id.to_owned(),
         caller: dead.letter.caller.as_ref().map(ToString::to_string),
         topic: dead.letter.topic().map(str::to_owned),
-        reason: dead.reason,
+        reason: dead.reason.to_string(),
         kind: dead.kind.into(),
         attempts: dead.attempts,
         at_ms: dead.at_ms,
@@ -304,14 +306,17 @@ pub(super) fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
     }
 }
 
-/// Hashes the cause of a dead letter: its reason, its topic pattern, and its function type, ingress or
-/// egress. Parts of the reason that vary between records (the id, a value, a number) are ignored.
+/// Hashes the cause of a dead letter: the site of its failure, its topic pattern, and its function type,
+/// ingress or egress.
 fn cause_of(application: &dyn Wiring, function_type: &str, id: &str, dead: &DeadLetter) -> u64 {
     let connector = if function_type == CONNECTOR_TYPE.as_str() { id } else { "" };
     let pattern = pattern_of(application, dead);
     let topic = pattern.as_deref().or(dead.letter.topic()).unwrap_or_default();
-    let parts = [function_type, connector, topic, &common_reason(&dead.reason, id)];
-    parts.iter().fold(0, |hash, part| xxh3_64_with_seed(part.as_bytes(), hash))
+    let site = match dead.reason.site {
+        None if id.len() >= ID_IN_TEXT_BYTES_MIN => site_of_text(&dead.reason.cause.replace(id, "")),
+        _ => dead.reason.site(),
+    };
+    [function_type, connector, topic].iter().fold(site, |hash, part| xxh3_64_with_seed(part.as_bytes(), hash))
 }
 
 /// Reads the key of a [`DeadLetterGroup`], which is the hash of its cause.
@@ -323,19 +328,6 @@ fn parse_cause(text: &str) -> Result<u64, TaskError> {
 fn pattern_of(application: &dyn Wiring, dead: &DeadLetter) -> Option<String> {
     let topic = dead.letter.topic()?;
     application.connectors().iter().find_map(|config| config.pattern_of(topic)).map(str::to_owned)
-}
-
-/// Strips quoted text, the id and digits from a reason.
-fn common_reason(reason: &str, id: &str) -> String {
-    let mut common = String::new();
-    // Every second part is inside quotes.
-    for (position, part) in reason.split(['`', '"', '“', '”']).enumerate() {
-        if position % 2 == 0 {
-            let part = if id.len() < ID_IN_TEXT_BYTES_MIN { part.into() } else { part.replace(id, "") };
-            common.extend(part.chars().filter(|letter| !letter.is_ascii_digit()));
-        }
-    }
-    common
 }
 
 /// The newest letters of each group in storage that are grouped by their cause. That suffices to show the

@@ -60,7 +60,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut headers = Headers::new();
         headers.push("topic", topic.as_bytes());
         let value = TypedValue::new(UNDECODED_TYPENAME, payload.as_bytes());
-        let record = Envelope { caller: None, value, headers: Some(headers.into()) };
+        let record = Envelope::new(None, value, Some(headers.into()));
 
         let connectors = self.config.application.connectors();
         let mut reached: Vec<_> = connectors.iter().flat_map(|config| config.addressees(&record)).collect();

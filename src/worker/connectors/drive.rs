@@ -23,8 +23,8 @@ use super::listings::ListingContext;
 use super::outages::SourceOutages;
 use super::records::{ConnectorContext, RecordOrigin};
 use super::{Connectors, StoredConnectors};
-use crate::channels::join;
 use crate::epochs::{EpochTracker, Urgency};
+use crate::io::AddressedEnvelope;
 use crate::io::{ConnectorIndex, ObsoleteSessionOwner, ShellRequest};
 use crate::mailbox::key_of;
 use crate::memory::MemoryShare;
@@ -322,7 +322,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         argument: TypedValue,
         urgency: Urgency,
     ) {
-        let envelope = Envelope { caller, value: argument, headers: None };
+        let envelope = Envelope::new(caller, argument, None);
         if envelope.value.typename == QUESTION_TYPENAME {
             return self.pass_question(now, connector, from, envelope);
         }
@@ -342,7 +342,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         slot.mark_value(now, &envelope, urgency, &mut self.epochs);
         match &slot.home {
             Some(home) if slot.connector.is_none() => {
-                _ = self.forward(now, from, join(home.address.clone(), envelope))
+                _ = self.forward(now, from, AddressedEnvelope { target: home.address.clone(), envelope })
             }
             Some(home) => {
                 self.epochs.store_counter(home.key_group);
@@ -588,7 +588,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let mut headers = Headers::new();
         headers.push("topic", topic.as_bytes());
         let value = TypedValue::new(UNDECODED_TYPENAME, payload);
-        let record = Envelope { caller: None, value, headers: Some(headers.into()) };
+        let record = Envelope::new(None, value, Some(headers.into()));
         let mut ingresses = self.connectors.open.clone();
         ingresses.retain(|&index| self.connectors.slots[index].config.pattern_of(topic).is_some());
         for &index in &ingresses {

@@ -25,15 +25,15 @@ use fogfun_core::state::value::{
     DeadLetter, Envelope, decode_dead_letter, decode_operation, encode_delayed, encode_unsent,
 };
 use fogfun_core::value::key_group::{KeyGroup, Placement, WorkerIndex};
-use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::admin::StateSearch;
-use crate::channels::{WorkerChannels, split};
+use crate::channels::WorkerChannels;
 use crate::damage::UncheckedReader;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::instances::{Instances, SchedulingState};
 use crate::invocation_outcome::InvocationOutcome;
+use crate::io::AddressedEnvelope;
 use crate::io::{ChannelItem, FlinkMoveItem};
 use crate::storage::Storage;
 
@@ -225,24 +225,24 @@ fn unbound(instances: &Instances) -> Option<String> {
 }
 
 /// Wraps a message for a function that has moved to Flink into a message for the gateway, which forwards it.
-pub(super) fn relayed(message: Message) -> Message {
-    let (target, envelope) = split(message);
+pub(super) fn relayed(message: AddressedEnvelope) -> AddressedEnvelope {
+    let AddressedEnvelope { target, envelope } = message;
     let mut bytes = Vec::new();
     encode_unsent(&target, &envelope, &mut bytes);
     for_gateway(Some(target), TypedValue::new(RELAYED, bytes))
 }
 
-pub(crate) fn relayed_timer(timer: &TimerKey, delayed: &DelayedMessage) -> Message {
+pub(crate) fn relayed_timer(timer: &TimerKey, delayed: &DelayedMessage) -> AddressedEnvelope {
     let mut bytes = timer.due_ms().to_be_bytes().to_vec();
     encode_delayed(&delayed.target, &delayed.envelope, delayed.token.as_deref(), &mut bytes);
     for_gateway(timer.sender(), TypedValue::new(TIMER, bytes))
 }
 
-fn for_gateway(caller: Option<Address>, argument: TypedValue) -> Message {
+fn for_gateway(caller: Option<Address>, argument: TypedValue) -> AddressedEnvelope {
     let Ok(target) = Address::new(CONNECTOR_TYPE, GATEWAY.as_str()) else {
         unreachable!("the name is short")
     };
-    Message { target, caller, argument, headers: None }
+    AddressedEnvelope { target, envelope: Envelope::new(caller, argument, None) }
 }
 
 /// Handles a message in place of its function, which has moved to Flink.

@@ -19,7 +19,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_core::value::message::{Headers, Message};
+use fogfun_core::value::message::Headers;
 use fogfun_core::value::question::{ANSWER_TYPENAME, Question, RawAnswer};
 use fogfun_core::watch::RecentOutcomes;
 
@@ -27,6 +27,7 @@ use super::Connectors;
 use crate::channels::credit_of;
 use crate::delayed::Timers;
 use crate::epochs::Urgency;
+use crate::io::AddressedEnvelope;
 use crate::io::ConnectorIndex;
 use crate::outputs::OutputQueue;
 use crate::storage::Storage;
@@ -49,7 +50,7 @@ struct QuestionOutage {
 
 impl QuestionFailures {
     /// Counts a failed question, in the entry with the same `asked` and `cause` if there is one.
-    fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, is_crowded: bool) {
+    fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, end: QuestionEnd) {
         let earlier = self.recent.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
         if self.recent.len() == FAILURES_MAX {
             self.recent.remove(0);
@@ -60,7 +61,8 @@ impl QuestionFailures {
             reason: reason.to_owned(),
             last_ms: now.as_millis(),
             cause,
-            is_crowded,
+            is_crowded: end == QuestionEnd::Crowded,
+            has_raised: end == QuestionEnd::Raised,
         });
     }
 
@@ -75,14 +77,14 @@ impl QuestionFailures {
 impl Connectors {
     #[cold]
     pub(crate) fn note_unanswered(&mut self, now: Instant, asked: &str, reason: &str) {
-        self.failures.add(now, asked, QuestionFailure::Unanswered, reason, false);
+        self.failures.add(now, asked, QuestionFailure::Unanswered, reason, QuestionEnd::Unanswered);
     }
 
     /// Forgets an egress's refusals when an outage ends, which an answer to its last unanswered asker shows.
     /// An answer to another id shows nothing, because each id may ask a different device.
     fn watch_outage(&mut self, now: Instant, egress: &str, asker: &Address, end: QuestionEnd) {
         let outages = &mut self.failures.outages;
-        if matches!(end, QuestionEnd::Unanswered | QuestionEnd::Crowded) {
+        if matches!(end, QuestionEnd::Unanswered | QuestionEnd::Crowded | QuestionEnd::Raised) {
             let questions = outages.get(egress).map_or(1, |outage| outage.questions + 1);
             outages.insert(egress.to_owned(), QuestionOutage { last_asker: asker.clone(), questions });
         } else if end == QuestionEnd::Ordinary
@@ -148,7 +150,7 @@ impl Connectors {
             (QuestionFailure::Unread, describe_unread(asked, reason))
         };
         outputs.event(AlarmKind::QuestionsFailing, EventText::from_address(asker, &text));
-        self.failures.add(now, asked, cause, reason, false);
+        self.failures.add(now, asked, cause, reason, QuestionEnd::Unanswered);
     }
 }
 
@@ -220,7 +222,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         let cause = match end {
             QuestionEnd::Ordinary | QuestionEnd::Refused => None,
-            QuestionEnd::Unanswered | QuestionEnd::Crowded => Some(QuestionFailure::Unanswered),
+            QuestionEnd::Unanswered | QuestionEnd::Crowded | QuestionEnd::Raised => {
+                Some(QuestionFailure::Unanswered)
+            }
             QuestionEnd::Overload => Some(QuestionFailure::Overload),
             QuestionEnd::Unread => Some(QuestionFailure::Unread),
         };
@@ -230,13 +234,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let text = describe_unread(name, reason);
             self.outputs.event(AlarmKind::QuestionsFailing, EventText::from_address(&asker, &text));
         }
-        let is_crowded = end == QuestionEnd::Crowded;
         match cause.zip(reason) {
-            Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason, is_crowded),
+            Some((cause, reason)) => self.connectors.failures.add(now, name, cause, reason, end),
             None => self.connectors.failures.on_service_works(name),
         }
-        let message =
-            Message { target: asker, caller: Some(asked), argument: answer.to_value(), headers: None };
+        let envelope = Envelope::new(Some(asked), answer.to_value(), None);
+        let message = AddressedEnvelope { target: asker, envelope };
         self.epochs.add_dirty(credit_of(&message) as usize);
         self.send(now, from, message);
     }
@@ -253,25 +256,34 @@ fn describe_unread(asked: &str, reason: &str) -> String {
 ///   because its key depends on that type. The rename has moved the timer to the new type, and the timer is
 ///   still found, because tokens belong to the id.
 /// - A [short ticket](carried) gets its continuation back.
+/// - An egress's answer gets the call that asked as its cause.
 #[inline]
-pub(crate) fn complete_answer(message: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
-    if message.argument.typename == ANSWER_TYPENAME {
+pub(crate) fn complete_answer(
+    message: &mut AddressedEnvelope,
+    timers: &mut Timers,
+    storage: &Storage<impl BaseRead>,
+) {
+    if message.envelope.value.typename == ANSWER_TYPENAME {
         complete_from_timer(message, timers, storage);
     }
 }
 
 #[cold]
-fn complete_from_timer(answer: &mut Message, timers: &mut Timers, storage: &Storage<impl BaseRead>) {
-    let Some(token) = carried::timer_token(&answer.argument) else { return };
+fn complete_from_timer(
+    answer: &mut AddressedEnvelope,
+    timers: &mut Timers,
+    storage: &Storage<impl BaseRead>,
+) {
+    let Some(token) = carried::timer_token(&answer.envelope.value) else { return };
     let Ok(Some(timer)) = timers.recall(storage.base(), answer.target.id(), &token) else { return };
 
     if let Some(asker) = timer.sender() {
         answer.target = asker;
     }
-    if let Some(delayed) = timers.recalled(&timer)
-        && let Some(restored) = carried::restored_answer(&answer.argument, &delayed.envelope.value)
-    {
-        answer.argument = restored;
+    let Some(delayed) = timers.recalled(&timer) else { return };
+    answer.envelope.cause = answer.envelope.cause.or(delayed.envelope.cause);
+    if let Some(restored) = carried::restored_answer(&answer.envelope.value, &delayed.envelope.value) {
+        answer.envelope.value = restored;
     }
 }
 

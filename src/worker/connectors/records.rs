@@ -46,6 +46,7 @@ use crate::channels::credit_of;
 use crate::deduplication::EarlierRequest;
 use crate::deduplication::{DeduplicationEntry, MessageIdCheck};
 use crate::epochs::Urgency;
+use crate::io::AddressedEnvelope;
 use crate::io::{
     Broadcast, ConnectorIndex, ObsoleteSessionOwner, SessionCleanupRequest, ShellRequest, WorkerOutput,
 };
@@ -223,7 +224,7 @@ impl<B: BaseRead, N: InvocationMonitor> WorkerApi for ConnectorContext<'_, B, N>
                 Ok(RouteOutcome::Joined) => OfferOutcome::Joined,
                 // The payload is not remembered, so that the sender's next attempt is refused too.
                 Ok(RouteOutcome::Reused { .. }) => OfferOutcome::Reused,
-                Err(reason) => OfferOutcome::Refused(reason.text),
+                Err(reason) => OfferOutcome::Refused(reason.failure.cause),
             }
         } else {
             OfferOutcome::Refused("the node is not accepting records right now".to_owned())
@@ -452,7 +453,7 @@ impl<B: BaseRead, N: InvocationMonitor> GatewayApi for ConnectorContext<'_, B, N
     }
 
     fn deliver(&mut self, message: Message) {
-        self.worker.take_from_gateway(self.now, self.index, message);
+        self.worker.take_from_gateway(self.now, self.index, message.into());
     }
 }
 
@@ -525,6 +526,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             {
                 Headers::stamp(&mut message.headers, time_ms);
             }
+            let message = AddressedEnvelope::from(message);
             self.epochs.add_dirty(credit_of(&message) as usize);
 
             let to = if self.connectors.phase().has_left() {
@@ -599,10 +601,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         reason: DeadLetterReason,
     ) {
         if self.journal.needs_entry(now) {
-            self.note_refusal(now, index, &undecoded, refusal, &reason.text);
+            self.note_refusal(now, index, &undecoded, refusal, &reason.failure.cause);
         }
         let slot = &mut self.connectors.slots[index];
-        slot.outcomes.refuse(now, 1, &reason.text);
+        slot.outcomes.refuse(now, 1, &reason.failure.cause);
         let ingress = slot.home().address.clone();
         // If the record's sender waits for an acknowledgement, `accept` has made the epoch awaited.
         self.dead_letter_deferrably(now, &ingress, undecoded, reason, 1);
@@ -644,7 +646,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         reason: DeadLetterReason,
     ) {
         let slot = &mut self.connectors.slots[index];
-        slot.outcomes.refuse(now, 1, &reason.text);
+        slot.outcomes.refuse(now, 1, &reason.failure.cause);
         let target = slot.home().address.clone();
         self.dead_letter(now, &target, letter, reason, 1);
     }

@@ -39,8 +39,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let arrival = ordered.and_then(|topic| slot.ids.arrival_of(topic.message_id));
         let arrival = arrival.unwrap_or_else(|| self.stored_arrival(group));
         let text = match letter.topic() {
-            Some(topic) => format!("{topic}: {}", reason.text),
-            None => reason.text,
+            Some(topic) => format!("{topic}: {}", reason.failure.cause),
+            None => reason.failure.cause,
         };
         let bytes = self.hold(now, index, hash, arrival, letter);
         let slot = &mut self.connectors.slots[index];

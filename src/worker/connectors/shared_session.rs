@@ -12,8 +12,9 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;
 
 use super::Connectors;
-use crate::channels::{WorkerChannels, join};
+use crate::channels::WorkerChannels;
 use crate::epochs::Urgency;
+use crate::io::AddressedEnvelope;
 use crate::io::{ChannelItem, ConnectorIndex, WorkerIndex};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -26,7 +27,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         value: TypedValue,
         urgency: Urgency,
     ) {
-        let envelope = Envelope { caller: None, value, headers: None };
+        let envelope = Envelope::new(None, value, None);
         self.epochs.mark(now, urgency);
         let Some(worker) = self.connectors.other_worker_of(to, &self.config) else {
             let from = self.connectors.slots[from].home().key_group;
@@ -37,7 +38,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(load) = &mut receiver.reported_load {
             load.queued += 1;
         }
-        self.channels.post(worker, join(receiver.home().address.clone(), envelope));
+        self.channels.post(worker, AddressedEnvelope { target: receiver.home().address.clone(), envelope });
     }
 }
 

@@ -10,6 +10,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::connector::id::{ArchiveChange, DeduplicationKey, IdMatch, RecentIds, RecordHashes};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
@@ -92,6 +93,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         mut check: MessageIdCheck,
     ) {
         let kind = if check.is_reuse_quiet() { DeadLetterKind::ReusedQuiet } else { DeadLetterKind::Reused };
+        let reason = Failure::new(reason);
         let dead =
             DeadLetter { letter, reason, kind: kind.as_str().into(), attempts: 1, at_ms: now.as_millis() };
         let Self { dead_letters, storage, epochs, outputs, .. } = self;

@@ -73,10 +73,17 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Stores a reply, and passes it to its client after the commit. `is_late` says that it was sent in an
     /// epoch that this worker has already cut.
-    pub(crate) fn reply(&mut self, now: Instant, client: &str, value: TypedValue, is_late: bool) {
-        if is_keyed_client(client) && self.awaits_reply(now, client) {
+    pub(crate) fn reply(&mut self, now: Instant, client: &str, mut value: TypedValue, is_late: bool) {
+        // The base reports its damage itself.
+        let earlier = is_keyed_client(client).then(|| self.earlier_request(now, client).ok()?).flatten();
+        if let Some(EarlierRequest::Replied(stored)) = &earlier
+            && stored.typename != FAILURE_TYPENAME
+        {
+            // A repeat may have joined after the first reply, and must not get another one.
+            value = stored.clone();
+        } else if earlier.is_some() {
             let mut reply = Vec::new();
-            encode_envelope(&Envelope { caller: None, value: value.clone(), headers: None }, &mut reply);
+            encode_envelope(&Envelope::new(None, value.clone(), None), &mut reply);
             let entry = self.admit_entry(now, client, &reply);
 
             if is_late && let Some((_, frame)) = self.epochs.late_frame(KeyGroup::from_id(client)) {
@@ -103,16 +110,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(target) = client.filter(|client| *client.function_type() == REPLY_TYPE) {
             let group = target.key_group();
             let argument = TypedValue::new(FAILURE_TYPENAME, Vec::<u8>::new());
-            self.deliver(now, group, Message { target, caller: None, argument, headers: None });
-        }
-    }
-
-    fn awaits_reply(&self, now: Instant, client: &str) -> bool {
-        // The base reports its damage itself.
-        match self.earlier_request(now, client) {
-            Ok(Some(EarlierRequest::Running)) => true,
-            Ok(Some(EarlierRequest::Replied(earlier))) => earlier.typename == FAILURE_TYPENAME,
-            Ok(None) | Err(_) => false,
+            self.deliver(now, group, Message { target, caller: None, argument, headers: None }.into());
         }
     }
 

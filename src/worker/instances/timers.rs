@@ -11,11 +11,10 @@ use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::function::effects::DelayedEffect;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::TimerCancellationTag;
-use fogfun_core::value::message::Message;
 
 use super::migration_pause::with_type;
 use super::{Instance, InstanceIndex, Instances, SchedulingState};
-use crate::channels::split;
+use crate::io::AddressedEnvelope;
 use crate::mailbox::WaitingMessage;
 
 /// The timers in mailboxes that one invocation cancels.
@@ -39,11 +38,11 @@ impl Instances {
     pub(crate) fn enqueue_timer(
         &mut self,
         now: Instant,
-        timer: Message,
+        timer: AddressedEnvelope,
         arrival: u64,
         tag: TimerCancellationTag,
     ) {
-        let (target, envelope) = split(timer);
+        let AddressedEnvelope { target, envelope } = timer;
         let index = self.find_or_insert(&target);
         let index = self.enqueue(now, index, arrival, envelope);
         self.tag_timer(index, arrival, tag);

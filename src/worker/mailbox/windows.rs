@@ -123,7 +123,7 @@ impl ClosedWindows {
     pub(super) fn cut<'a>(&mut self, key_of: impl Fn(u64) -> Key<'a>, frame: &mut FrameBuilder) {
         for arrival in std::mem::take(&mut self.tombstones) {
             let value = TypedValue::new(MESSAGE_TYPENAME, TOMBSTONE.to_vec());
-            let tombstone = Envelope { caller: None, value, headers: None };
+            let tombstone = Envelope::new(None, value, None);
             let tag = Some(TimerCancellationTag::Cancelled);
             frame.put(&key_of(arrival), |out| encode_tagged_envelope(&tombstone, tag, out));
         }

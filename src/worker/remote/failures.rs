@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::backoff::{Backoff, ticks};
 use fogfun_core::remote::blame::{self, CallerKind, FailureCause};
@@ -16,7 +16,7 @@ use fogfun_core::state::base::BaseRead;
 
 use super::RemoteCalls;
 use super::batch::ProbePurpose;
-use super::history::CrashSuspicion;
+use super::history::{CrashSuspicion, FailedCall};
 use crate::call_context::{CallContext, NextAction};
 use crate::permits::CallRiskClass;
 use crate::quarantine::HungCall;
@@ -56,7 +56,7 @@ impl RemoteCalls {
     /// The endpoint is down: schedules a retry of the same request.
     fn retry_while_down(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         self.hand_on_learning(context);
-        let (policy, failed) = self.record_failure(context, text);
+        let (policy, failed) = self.record_failure(context, Failure::new(text));
         let text = event_text(context, &failed, "");
         context.outputs.event(AlarmKind::EndpointDown, text);
         self.try_again(context, &policy)
@@ -66,7 +66,7 @@ impl RemoteCalls {
     fn wait_for_proxy(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         let next = self.halve(context, text);
         let batch = self.calls.batch(context.index);
-        batch.history.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_error);
+        batch.history.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_call);
         next
     }
 
@@ -131,7 +131,7 @@ impl RemoteCalls {
         self.hand_on_learning(context);
         if context.instance().mailbox.begins_with_operator_call() {
             self.return_permit(context);
-            return self.reject(context, &failure.text);
+            return self.reject(context, failure.value());
         }
 
         let batch = self.calls.batch(context.index);
@@ -163,7 +163,7 @@ impl RemoteCalls {
                 self.calls.batch(context.index).probe = Some(ProbePurpose::CauseOf(failure));
                 self.retry_while_down(context, &lost.text)
             }
-            (FailureCause::Function, _) => self.blame_endpoint(context, &failure.text),
+            (FailureCause::Function, _) => self.blame_endpoint(context, &failure),
             _ => self.blame(context, &failure),
         }
     }
@@ -176,7 +176,7 @@ impl RemoteCalls {
     ) -> NextAction {
         self.hand_on_learning(context);
         if context.instance().mailbox.begins_with_operator_call() {
-            return self.reject(context, &reason);
+            return self.reject(context, Failure::new(reason));
         }
         self.blame(context, &AttemptFailure::new(AttemptFailureKind::TooLarge, reason))
     }
@@ -200,7 +200,7 @@ impl RemoteCalls {
         size.too_long(batch.envelopes);
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = size.now();
-        let (_, failed) = self.record_failure(context, reason);
+        let (_, failed) = self.record_failure(context, Failure::new(reason));
         let consequence =
             format!("; {envelopes} messages were too many for one request, now sending {fewer} at a time");
         let text = event_text(context, &failed, &consequence);
@@ -222,7 +222,7 @@ impl RemoteCalls {
         if let Some(function) = context.instance().function {
             context.functions.counts(function).invocation_failures += 1;
         }
-        let (policy, mut failed) = self.record_failure(context, &failure.text);
+        let (policy, mut failed) = self.record_failure(context, failure.value());
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
 
@@ -240,7 +240,7 @@ impl RemoteCalls {
         } else if let Some(error) = &batch.history.error {
             // Another address may have crashed the endpoint, so also report the error of this message's
             // earlier attempt.
-            failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
+            failed.failure.cause += &format!("; an earlier attempt: {error}");
         }
 
         let is_too_large = failure.kind == AttemptFailureKind::TooLarge;
@@ -265,7 +265,7 @@ impl RemoteCalls {
                 instance.risk = CallRiskClass::Offender;
             }
             self.finish_batch(context, 1);
-            NextAction::GiveUp(String::from(failed))
+            NextAction::GiveUp(failed.into_failure())
         }
     }
 
@@ -274,7 +274,7 @@ impl RemoteCalls {
     pub(super) fn reject(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        reason: &str,
+        reason: Failure,
     ) -> NextAction {
         if !context.storage.check_sound(context.instances.at(context.index).group) {
             return NextAction::WaitForRepair;
@@ -286,19 +286,23 @@ impl RemoteCalls {
         let instance = context.instance();
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         self.finish_batch(context, 1);
-        NextAction::GiveUp(String::from(failed))
+        NextAction::GiveUp(failed.into_failure())
     }
 
     /// Handles a failed call whose probe failed too: the endpoint is presumed at fault, and the batch is
     /// retried unchanged. After `LONE_FAILURE_FACTOR * attempts_max` failures the messages are blamed, unless
     /// another address fails too.
-    fn blame_endpoint(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
+    fn blame_endpoint(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        failure: &AttemptFailure,
+    ) -> NextAction {
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
         let failed_attempts = batch.history.failed_attempts;
-        let (policy, failed) = self.record_failure(context, reason);
+        let (policy, failed) = self.record_failure(context, failure.value());
         if failed_attempts > LONE_FAILURE_FACTOR * policy.retry.attempts_max && !self.others_fail(context) {
-            self.blame(context, &AttemptFailure::new(AttemptFailureKind::BadResponse, reason))
+            self.blame(context, &AttemptFailure::raised(failure.value()))
         } else {
             self.wait_for_function(context, &policy, &failed)
         }
@@ -350,16 +354,19 @@ impl RemoteCalls {
     fn record_failure(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        text: &str,
+        mut failure: Failure,
     ) -> (Arc<EndpointConfig>, FailedCall) {
-        context.record_failure(text);
+        context.record_failure(&failure);
+        failure.traceback = None;
+
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
-        function.last_error = Some(text.to_owned());
+        function.last_failure = Some(failure.clone());
         let url = &mut self.breakers[function.breaker];
         let instance = context.instances.at(context.index);
-        let failed = FailedCall::new(&instance.address, &url.url, instance.failures + 1, text);
-        url.last_error = Some(failed.clone());
+        let call = format!("{} at {}, attempt {}", instance.address, url.url, instance.failures + 1);
+        let failed = FailedCall { call, failure };
+        url.last_call = Some(failed.clone());
         (Arc::clone(&function.config), failed)
     }
 }
@@ -370,7 +377,7 @@ fn event_text(
     failed: &FailedCall,
     consequence: &str,
 ) -> EventText {
-    let reason = format!("{}{consequence}", failed.cause);
+    let reason = format!("{}{consequence}", failed.failure);
     EventText::at(context.instance().address.function_type().as_str(), &failed.call, &reason)
 }
 

@@ -4,7 +4,7 @@
 //! messages. It learns of a suspect from the `CallKind` of each call, and forgets it when that call ends.
 
 use embassy_time::Instant;
-use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::remote::call::AttemptFailureKind;
 
 #[derive(Default, Debug)]
@@ -76,5 +76,18 @@ impl FailureHistory {
     pub(super) fn forget_first_message(&mut self) {
         *self =
             Self { timed_out_since: self.timed_out_since, refused: self.refused.take(), ..Self::default() };
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct FailedCall {
+    /// Its address, its URL and the number of its attempt.
+    pub(super) call: String,
+    pub(super) failure: Failure,
+}
+
+impl FailedCall {
+    pub(super) fn into_failure(self) -> Failure {
+        self.failure.with_detail(self.call)
     }
 }

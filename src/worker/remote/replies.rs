@@ -94,7 +94,7 @@ impl RemoteCalls {
                 effects.round_delays_up();
                 context.check_tokens(effects)?;
 
-                if context.journal.is_recording(context.now) {
+                if context.would_record(effects) {
                     let specs = &self.types[function.0].specs;
                     let took_us = Some((context.now - began).as_micros());
                     let each_message = effects_by_message(context, body, specs, handled).unwrap_or_default();
@@ -245,9 +245,9 @@ impl RemoteCalls {
         // messages behind it.
         instance.timed_size = AdaptiveBatchSize::default();
         if stop.cause == StopCause::Rejection {
-            self.reject(context, &stop.error)
+            self.reject(context, stop.error)
         } else {
-            self.fail(context, AttemptFailure::new(AttemptFailureKind::BadResponse, stop.error))
+            self.fail(context, AttemptFailure::raised(stop.error))
         }
     }
 

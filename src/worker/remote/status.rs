@@ -42,13 +42,22 @@ impl RemoteCalls {
                 unanswered: unanswered
                     .and_then(|(_, index)| instances.peek(index))
                     .map(|instance| instance.address.to_string()),
-                refused: self.batches_at(index).find_map(|batch| batch.history.refused.clone()),
+                refused: self
+                    .batches_at(index)
+                    .find_map(|batch| Some(batch.history.refused.clone()?.into_failure().to_string())),
                 answered_ms: programs().next().and(url.answered).map(|answered| answered.as_millis()),
                 methods: programs().flat_map(|(function, _)| self.methods(function, instances)).collect(),
                 unused_attributes: programs()
                     .flat_map(|(_, function)| function.methods.unused_attributes(function.name.as_str()))
                     .collect(),
-                last_error: url.last_error.clone(),
+                last_error: url
+                    .last_call
+                    .as_ref()
+                    .map(|failed| format!("{}: {}", failed.call, failed.failure)),
+                last_failure: url.last_call.as_ref().map(|failed| failed.failure.clone()),
+                failures_by_type: (self.types.iter().filter(|function| function.breaker == index))
+                    .filter_map(|function| Some((function.name.to_string(), function.last_failure.clone()?)))
+                    .collect(),
             }
         };
 
@@ -114,7 +123,7 @@ impl RemoteCalls {
         (failed.count() > usize::from(function.permits.quarantine.covers_all())).then(|| FailingFunction {
             function_type: function.name.to_string(),
             since_ms: since.as_millis(),
-            error: function.last_error.clone().unwrap_or_default(),
+            error: function.last_failure.as_ref().map(ToString::to_string).unwrap_or_default(),
             has_bad_messages: self
                 .calls
                 .iter()

@@ -116,7 +116,7 @@ impl QuestionMatcher {
         let position = self.0.iter().position(|pair| pair.due_ms() == Some(first_ms))?;
         let QuestionPair { asker, egress, new, .. } = self.0.remove(position);
         let answer = new?.0.answer().unknown("the timeout has passed, because a replay sends no request");
-        Some((first_ms, asker, Envelope { caller: Some(egress), value: answer.to_value(), headers: None }))
+        Some((first_ms, asker, Envelope::new(Some(egress), answer.to_value(), None)))
     }
 
     pub(super) fn forget(&mut self, asker: &Address) {

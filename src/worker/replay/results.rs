@@ -252,7 +252,7 @@ mod tests {
 
         let (function_type, id) = address.rsplit_once('/').unwrap();
         let address = Address::new(TypeName::from_static(function_type), id).unwrap();
-        let record = Envelope { caller: None, value: TypedValue::default(), headers: None };
+        let record = Envelope::new(None, TypedValue::default(), None);
         RecordedCall { outcome, ..RecordedCall::refused(address, record, 0, RecordRefusal::Ignored, "") }
     }
 

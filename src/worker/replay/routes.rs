@@ -137,5 +137,5 @@ fn messages_of(call: &RecordedCall) -> impl Iterator<Item = &SentMessage> {
 }
 
 fn envelope(sender: &Address, value: TypedValue) -> Envelope {
-    Envelope { caller: Some(sender.clone()), value, headers: None }
+    Envelope::new(Some(sender.clone()), value, None)
 }

@@ -20,11 +20,11 @@ use fogfun_core::value::Address;
 use super::recorded_state::{self, RecordedTimer, States};
 use super::{ReplayError, ReplayShell};
 use crate::admin::StateSearch;
-use crate::channels::join;
 use crate::connectors::complete_answer;
 use crate::delayed::{DelayedMessage, TimerKey};
 use crate::epochs::EpochTracker;
 use crate::instances::{InstanceIndex, SchedulingState};
+use crate::io::AddressedEnvelope;
 use crate::io::{ShellRequest, WorkerOutput};
 use crate::link_waits::LinkWaits;
 use crate::{InvocationMonitor, Worker};
@@ -79,7 +79,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     pub(super) fn set_timer(&mut self, RecordedTimer { sender, due_ms, sent }: &RecordedTimer) {
         let due_ms = TIME_MS_MAX.min(*due_ms);
         let key = TimerKey::new(due_ms, sender, self.worker.storage.next_arrival(sender.key_group()));
-        let envelope = Envelope { caller: Some(sender.clone()), value: sent.value.clone(), headers: None };
+        let envelope = Envelope::new(Some(sender.clone()), sent.value.clone(), None);
         let token = sent.token.as_deref().map(Into::into);
         self.worker.timers.insert(
             key,
@@ -127,7 +127,7 @@ impl<B: BaseRead, N: InvocationMonitor> Sandbox<B, N> {
     }
 
     pub(super) fn deliver(&mut self, target: &Address, envelope: Envelope) {
-        let mut message = join(target.clone(), envelope);
+        let mut message = AddressedEnvelope { target: target.clone(), envelope };
         complete_answer(&mut message, &mut self.worker.timers, &self.worker.storage);
         self.worker.deliver(self.now, target.key_group(), message);
     }

@@ -331,7 +331,7 @@ impl Bench {
     pub(super) fn send(&mut self, target: &Address, value: impl Into<TypedValue>) {
         let message = Message { target: target.clone(), caller: None, argument: value.into(), headers: None };
         let worker = self.owner(target);
-        self.workers[worker].deliver(self.now, target.key_group(), message);
+        self.workers[worker].deliver(self.now, target.key_group(), message.into());
         self.workers[worker].settle(self.now);
         self.drain(worker);
     }

@@ -65,7 +65,7 @@ impl Plant {
     /// Adds dead letters directly, so that they can have any kind.
     fn add(&mut self, target: &Address, kind: DeadLetterKind, count: usize) {
         for _ in 0..count {
-            let letter = Envelope { caller: None, value: " ".repeat(PAYLOAD_BYTES).into(), headers: None };
+            let letter = Envelope::new(None, " ".repeat(PAYLOAD_BYTES).into(), None);
             self.bench.workers[0].dead_letter(
                 self.bench.now,
                 target,
@@ -285,7 +285,7 @@ fn the_newest_letters_of_a_group_are_found_without_the_others() {
     let worker = &plant.bench.workers[0];
     let reason = |key: &Vec<u8>| {
         let value = worker.storage.read(key).unwrap().unwrap();
-        fogfun_core::state::value::decode_dead_letter(&value).unwrap().reason
+        fogfun_core::state::value::decode_dead_letter(&value).unwrap().reason.cause
     };
     let newest = worker.dead_letters.newest_keys(30, &worker.storage);
     assert_eq!(
@@ -306,7 +306,7 @@ fn a_letter_with_qos_0_and_a_skipped_record_cause_no_commit_of_their_own() {
         plant.bench.live();
         let mut headers = Headers::new();
         headers.push("qos", qos.as_bytes());
-        let letter = Envelope { caller: None, value: "nan".into(), headers: Some(headers.into()) };
+        let letter = Envelope::new(None, "nan".into(), Some(headers.into()));
 
         let worker = &mut plant.bench.workers[0];
         worker.dead_letter(

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fogfun_advice::health::judge;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, DeadLetterFilter, Status};
 use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::limits::WorkerLimits;
@@ -165,11 +166,11 @@ fn all(numbers: Range<usize>) -> Vec<usize> {
 }
 
 fn failed() -> DeliveryOutcome {
-    DeliveryOutcome::Failed("no database".to_owned())
+    DeliveryOutcome::Failed(Failure::new("no database"))
 }
 
 fn refused() -> DeliveryOutcome {
-    DeliveryOutcome::Refused("bad row".to_owned())
+    DeliveryOutcome::Refused(Failure::new("bad row"))
 }
 
 fn accept(_: &[usize]) -> DeliveryOutcome {

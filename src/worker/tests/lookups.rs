@@ -259,8 +259,7 @@ fn invoke_all(runtime: Runtime, messages: &[Message]) -> Effects {
 
     for Message { target, caller, argument, headers } in messages {
         if runtime == Runtime::Url {
-            let envelope =
-                Envelope { caller: caller.clone(), value: argument.clone(), headers: headers.clone() };
+            let envelope = Envelope::new(caller.clone(), argument.clone(), headers.clone());
             served.run(application, target, &envelope, &mut whole, &|| 0).unwrap();
             continue;
         }

@@ -405,7 +405,7 @@ fn a_letter_counts_with_what_it_takes() {
     fn headers(count: usize, name: &str, value: &[u8]) -> Envelope {
         let mut headers = Headers::new();
         (0..count).for_each(|_| headers.push(name, value));
-        Envelope { caller: None, value: TypedValue::default(), headers: Some(Arc::new(headers)) }
+        Envelope::new(None, TypedValue::default(), Some(Arc::new(headers)))
     }
     let letters: [fn() -> Envelope; 6] = [
         || headers(1_030, "", b""),

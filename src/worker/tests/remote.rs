@@ -339,7 +339,7 @@ fn an_endpoint_that_is_down_makes_its_addresses_wait_with_the_identical_request(
     }
     let status = bench.status(0);
     assert_eq!(status.endpoints[0].failures, 20);
-    assert!(status.endpoints[0].last_error.as_ref().unwrap().cause.contains("as planned"), "{status:?}");
+    assert!(status.endpoints[0].last_failure.as_ref().unwrap().cause.contains("as planned"), "{status:?}");
     assert!(bench.events_of("endpoint-down")[0].starts_with("remote/a/x at http://endpoint/a, attempt 1: "));
     answer_all(&mut bench, &mut endpoint);
     assert_eq!(count(&mut bench, "x"), long(21));
@@ -410,7 +410,7 @@ fn only_the_message_that_fails_alone_in_a_failed_batch_is_a_dead_letter() {
     assert_eq!(count(&mut bench, "x"), long(3));
     let letters = bench.events_of("dead-letter");
     assert_eq!(letters.len(), 1);
-    assert_eq!(letters[0], "remote/a/x: remote/a/x at http://endpoint/a, attempt 3: as asked (status 500)");
+    assert_eq!(letters[0], "remote/a/x: as asked (status 500) (remote/a/x at http://endpoint/a, attempt 3)");
     let status = bench.status(0);
     assert_eq!((status.dead_letters, status.messages_waiting), (1, 0));
 }

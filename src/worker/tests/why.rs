@@ -192,14 +192,14 @@ fn dead_letters_of_one_reason_are_one_group_that_can_be_sent_again() {
     }
     let groups = |bench: &mut Bench| match asked(bench, None, AdminRequest::DeadLetterGroups) {
         AdminReply::DeadLetterGroups { mut groups } => {
-            groups.sort_by(|one, other| one.reason.cmp(&other.reason));
+            groups.sort_by(|one, other| one.failure.cause.cmp(&other.failure.cause));
             groups
         }
         other => panic!("{other:?}"),
     };
     let found = groups(&mut bench);
     let told: Vec<_> =
-        found.iter().map(|group| (&group.reason[..], group.count, group.id.as_deref())).collect();
+        found.iter().map(|group| (&group.failure.cause[..], group.count, group.id.as_deref())).collect();
     assert_eq!(told, [("price", 3, None), ("time", 1, Some("3"))]);
     assert!(found[0].first_at_ms < found[0].last_at_ms);
     let letters = DeadLetterFilter { group: Some(found[0].key.clone()), ..DeadLetterFilter::default() };
@@ -220,7 +220,7 @@ fn the_newest_dead_letters_of_a_group_are_listed_whatever_their_ids() {
     let AdminReply::DeadLetterGroups { groups } = bench.ask_all(AdminRequest::DeadLetterGroups) else {
         panic!("groups of dead letters")
     };
-    let group = groups.into_iter().find(|group| group.reason == "price").unwrap().key;
+    let group = groups.into_iter().find(|group| group.failure.cause == "price").unwrap().key;
 
     let reply = bench.ask_all(AdminRequest::DeadLetterNewest { group, entries_max: 3 });
     let AdminReply::DeadLetters { letters, .. } = reply else { panic!("{reply:?}") };

@@ -129,7 +129,7 @@ spec: {name: home, address: 'kafka:9092', functions: 'http://functions:8000'}";
     let [door, reception, function] = ["fogfun/door", "fogfun/reception", "test/echo"]
         .map(|name| Address::new(TypeName::from_static(name), "a").unwrap());
     let argument = TypedValue::new(Parcel::TYPENAME, data);
-    let parcel = value::Envelope { caller: Some(door.clone()), value: argument, headers: None };
+    let parcel = value::Envelope::new(Some(door.clone()), argument, None);
     let states = [("owner", None), ("fogfun_state", None)];
     let bodies =
         [door, reception, function].map(|to| encode_request(&to, states.into_iter(), [&parcel].into_iter()));

@@ -105,6 +105,20 @@ class Gate(Function, app=app):
         raise Reject(self.fault)
 
 
+def holder(name: str) -> str:
+    holders: dict[str, str] = {}
+    return holders[f"secret {name}"]
+
+
+class Badge(Function, app=app):
+    @on("badge/{id}")
+    def shown(self, name: str) -> None:
+        try:
+            holder(name)
+        except KeyError as error:
+            raise Reject(f"{name} is unknown") from error
+
+
 class Office(Function, app=app):
     celsius: float = 0.0
 

@@ -299,11 +299,14 @@ fn back_is_refused_only_across_a_new_rename() {
 }
 
 /// A node that has run for a minute, and whose function a/f has got `calls`.
-fn node(calls: u64, failure: Option<&str>) -> Status {
-    let function =
-        json!({ "function_type": "a/f", "in": calls, "invocation_failures": u64::from(failure.is_some()) });
-    let last_error = failure.map_or(Value::Null, |cause| format!("a/f/x at url, attempt 1: {cause}").into());
-    let worker = json!({ "functions": [function], "endpoints": [{ "last_error": last_error }] });
+fn node(calls: u64, cause: Option<&str>) -> Status {
+    let failures = cause.map_or(json!({}), |cause| json!({ "a/f": { "cause": cause } }));
+    node_with(calls, u64::from(cause.is_some()), &failures)
+}
+
+fn node_with(calls: u64, failed_calls: u64, failures: &Value) -> Status {
+    let function = json!({ "function_type": "a/f", "in": calls, "invocation_failures": failed_calls });
+    let worker = json!({ "functions": [function], "endpoints": [{ "failures_by_type": failures }] });
     json!({ "node": { "uptime_ms": 60_000 }, "workers": [worker] }).into()
 }
 
@@ -329,10 +332,20 @@ fn only_a_failure_of_a_new_kind_blames_the_update() {
 }
 
 #[test]
-fn another_mistake_of_the_same_kind_in_the_same_line_is_new() {
-    let misspelt =
-        |key| node(9, Some(&format!("KeyError: '{key}' (app.py, line 9, in pulse: data['{key}'])")));
-    assert!(blames(&misspelt("tmep"), &misspelt("tepm")));
+fn the_site_that_a_program_names_decides_whether_a_failure_is_new() {
+    let failing =
+        |cause: &str, site: &str| node_with(9, 1, &json!({ "a/f": { "cause": cause, "site": site } }));
+    assert!(blames(&failing("KeyError: 'tmep'", "1"), &failing("KeyError: 'tepm'", "2")));
+    assert!(!blames(&failing("KeyError: hall", "1"), &failing("KeyError: attic", "1")));
+}
+
+#[test]
+fn a_function_that_failed_on_a_board_without_sites_blames_no_update() {
+    let now = node(9, Some("KeyError: 'hall'"));
+    assert!(!blames(&node_with(9, 1, &Value::Null), &now));
+
+    let stored = Baseline::decode(r#"{"failures":{"a/f":["KeyError: "]}}"#);
+    assert_eq!(verdict(&stored, &now).0, UpdateVerdict::Works);
 }
 
 #[test]

@@ -27,11 +27,20 @@ fn delivering(published: u64) -> Status {
 fn failing(published: u64, error: &str) -> Status {
     let text = format!("results wait, because the call of the function failed: {error}");
     let problems = json!([{ "kind": "http-failing", "text": text }]);
-    node(json!({ "calls_function": true, "published": published, "problems": problems }), &json!([]))
+    let failures = json!([{ "cause": error }]);
+    let output =
+        json!({ "calls_function": true, "published": published, "problems": problems, "failures": failures });
+    node(output, &json!([]))
 }
 
-fn with_letter(kind: &str, reason: &str, at_ms: u64) -> Status {
-    let letters = json!([{ "of": "a/write", "kind": kind, "newest": { "reason": reason, "at_ms": at_ms } }]);
+fn having_given_up(error: &str) -> Status {
+    node(json!({ "calls_function": true, "failures": [{ "cause": error }] }), &json!([]))
+}
+
+/// A board of an earlier version, which names no failures.
+fn with_old_refusal(at_ms: u64) -> Status {
+    let letters =
+        json!([{ "of": "a/write", "kind": "refused", "newest": { "reason": "no", "at_ms": at_ms } }]);
     node(json!({ "calls_function": true }), &letters)
 }
 
@@ -55,15 +64,18 @@ fn a_function_that_fails_in_a_new_way_blames_the_update() {
 fn a_database_that_was_down_before_does_not_blame_the_update() {
     let moved = failing(0, &DOWN.replace("line 5", "line 8"));
     assert!(!blames(&failing(9, DOWN), &moved));
-
-    let reason = format!("it waited too long; the last error: the call of the function failed: {DOWN}");
-    assert!(!blames(&with_letter("expired", &reason, 50_000), &moved));
+    assert!(!blames(&having_given_up(DOWN), &moved));
 }
 
 #[test]
-fn only_a_refusal_by_the_new_version_blames_it() {
-    let refused = |at_ms| with_letter("refused", &format!("the function refused it: {TYPO}"), at_ms);
-    assert_eq!([50_000, 30_000].map(|at_ms| blames(&delivering(9), &refused(at_ms))), [true, false]);
+fn a_refusal_by_the_new_version_blames_it() {
+    assert!(blames(&delivering(9), &having_given_up(TYPO)));
+}
+
+#[test]
+fn an_output_that_has_failed_for_an_unknown_reason_since_the_start_blames_no_update() {
+    let blames_typo = |at_ms| blames(&with_old_refusal(at_ms), &failing(0, TYPO));
+    assert_eq!([50_000, 30_000].map(blames_typo), [false, true]);
 }
 
 #[test]
@@ -94,13 +106,14 @@ fn a_version_that_has_delivered_still_works_while_its_database_is_down() {
 
 #[test]
 fn a_url_blames_the_update_only_if_it_is_refused_in_a_new_way() {
-    let answered = |kind: &str, response: &str| {
-        let text = format!("the results of a/f/x for http://h wait, because the server answers {response}");
-        node(json!({ "problems": [{ "kind": kind, "text": text }] }), &json!([]))
+    let refusing = |site: &str, cause: &str| {
+        let problems = json!([{ "kind": "http-held" }]);
+        node(json!({ "problems": problems, "failures": [{ "cause": cause, "site": site }] }), &json!([]))
     };
     let well = node(json!({}), &json!([]));
-    let refused = answered("http-held", "401 Unauthorized: request abc");
+    let refused = refusing("191", "401 Unauthorized: request abc");
     assert!(blames(&well, &refused));
-    assert!(!blames(&answered("http-held", "401 Unauthorized: request def"), &refused));
-    assert!(!blames(&well, &answered("http-failing", "503 Service Unavailable")));
+    assert!(blames(&refusing("194", "404 Not Found"), &refused));
+    assert!(!blames(&refusing("191", "401 Unauthorized: request def"), &refused));
+    assert!(!blames(&well, &node(json!({ "problems": [{ "kind": "http-failing" }] }), &json!([]))));
 }

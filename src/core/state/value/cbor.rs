@@ -59,7 +59,7 @@ pub(crate) mod value {
         encoder: &mut Encoder<W>,
         context: &mut C,
     ) -> EncodeResult<W> {
-        Envelope { caller: None, value: value.clone(), headers: None }.encode(encoder, context)
+        Envelope::new(None, value.clone(), None).encode(encoder, context)
     }
 
     pub(crate) fn decode<C>(decoder: &mut Decoder<'_>, context: &mut C) -> Result<TypedValue, decode::Error> {

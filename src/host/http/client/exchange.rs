@@ -127,7 +127,7 @@ impl<'a> Exchange<'a> {
     /// executed that first attempt.
     fn in_doubt(&self, failure: AttemptFailure) -> AttemptFailure {
         let has_gone = failure.kind == AttemptFailureKind::Unreachable && self.was_sent.get();
-        if has_gone { AttemptFailure { kind: AttemptFailureKind::Broken, ..failure } } else { failure }
+        if has_gone { AttemptFailure::new(AttemptFailureKind::Broken, failure.text) } else { failure }
     }
 
     fn late(&self) -> AttemptFailure {

@@ -110,7 +110,8 @@ impl HttpClient {
     /// Performs a call, and returns its outcome to the caller instead of a worker.
     pub(crate) async fn perform(&self, call: &CallAttempt) -> CallOutcome {
         let attempted = self.attempt(call).await;
-        attempted.unwrap_or_else(|AttemptFailure { kind, text }| CallOutcome::Failed { failure: kind, text })
+        attempted
+            .unwrap_or_else(|AttemptFailure { kind, text, .. }| CallOutcome::Failed { failure: kind, text })
     }
 
     pub(crate) async fn attempt(&self, call: &CallAttempt) -> Result<CallOutcome, AttemptFailure> {

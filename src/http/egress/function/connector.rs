@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::sentences::GIVEN_UP_BY_OPERATOR;
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, DeadLetterKind};
@@ -44,6 +45,8 @@ pub(super) struct FunctionEgress {
     unfinished_bytes: usize,
     /// The number of records that have left the outbox undelivered since the node started.
     undelivered: u64,
+    /// The failure for which a record was last given up.
+    given_up: Option<Failure>,
     expiry: OutboxExpiry,
     /// The random [salt](RecordSendMetadata::salt) that keeps the keys of new results unique after a restore.
     salt: u64,
@@ -71,6 +74,7 @@ impl FunctionEgress {
             unfinished: 0,
             unfinished_bytes: 0,
             undelivered: 0,
+            given_up: None,
             expiry: OutboxExpiry::new(now, config.give_up_after.map(ticks)),
             salt: start.seed,
             now,
@@ -109,9 +113,12 @@ impl FunctionEgress {
         self.expiry.on_request_ended(self.now);
         match self.queue.end(self.now, outcome) {
             CallEnd::Delivered(records) => records.iter().for_each(|record| self.delete(record)),
-            CallEnd::Refused(record, reason) => {
+            CallEnd::Refused(record, error) => {
                 let letter = self.take_letter(record);
-                worker.dead_letter(letter, DeadLetterReason::new(DeadLetterKind::Refused, reason.as_str()));
+                let cause = format!("the function refused it: {}", error.cause);
+                let failure = Failure { cause, ..error.clone() };
+                self.given_up = Some(error);
+                worker.dead_letter(letter, DeadLetterReason { kind: DeadLetterKind::Refused, failure });
             }
             CallEnd::Failed(reason) => worker.event(AlarmKind::HttpRetry, &reason),
             CallEnd::Undecided => {}
@@ -123,6 +130,7 @@ impl FunctionEgress {
             return;
         }
         let reason = self.with_failure("it waited longer than `giveUpAfter` (`give_up_after`)");
+        let failure = self.queue.streak().map(|streak| streak.failure.clone());
         let expired = self.queue.remove(self.now, &mut |record, membership| {
             let has_expired = self.expiry.sweep(self.now, record.age());
             // The function may be accepting the record, so it expires only if the call fails.
@@ -132,6 +140,9 @@ impl FunctionEgress {
             }
             has_expired
         });
+        if !expired.is_empty() && failure.is_some() {
+            self.given_up = failure;
+        }
         for record in expired {
             self.dead_letter(record, DeadLetterKind::Expired, &reason, worker);
         }
@@ -188,18 +199,19 @@ impl FunctionEgress {
     }
 
     /// Reports a call that hangs, or else the calls that keep failing.
-    fn problem(&self) -> Option<ConnectorProblem> {
+    fn problem(&self) -> Option<(ConnectorProblem, Failure)> {
         let streak = self.queue.streak();
-        let (reason, since) = match self.queue.running_since() {
+        let (reason, failure, since) = match self.queue.running_since() {
             Some(began) if self.is_hung() => {
                 let timeout = duration(ticks(self.config.timeout).as_millis());
-                let since = streak.map_or(began, |streak| streak.since);
-                (format!("the function has not returned within its `timeout` of {timeout}"), since)
+                let reason = format!("the function has not returned within its `timeout` of {timeout}");
+                (reason.clone(), Failure::new(reason), streak.map_or(began, |streak| streak.since))
             }
-            _ => streak.map(|streak| (streak.reason.clone(), streak.since))?,
+            _ => streak.map(|streak| (streak.reason.clone(), streak.failure.clone(), streak.since))?,
         };
         let text = format!("results wait, because {reason}");
-        Some(ConnectorProblem { kind: AlarmKind::HttpFailing.into(), text, since_ms: since.as_millis() })
+        let kind = AlarmKind::HttpFailing.into();
+        Some((ConnectorProblem { kind, text, since_ms: since.as_millis() }, failure))
     }
 }
 
@@ -319,6 +331,7 @@ impl Connector for FunctionEgress {
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        let (problem, failure) = self.problem().unzip();
         // Results that wait for the running call, for `rate` or for the clock are not stuck.
         let waits_until = self.hung_at().or(self.queue.next_start()).unwrap_or(Instant::MIN);
         let waits_until = waits_until.max(self.expiry.held_until());
@@ -331,7 +344,8 @@ impl Connector for FunctionEgress {
             is_on_demand: true,
             calls_function: true,
             has_expiry: self.config.give_up_after.is_some(),
-            problems: self.problem().into_iter().chain(self.stranded.clone()).collect(),
+            problems: problem.into_iter().chain(self.stranded.clone()).collect(),
+            failures: failure.into_iter().chain(self.given_up.clone()).collect(),
             ..general
         })
     }

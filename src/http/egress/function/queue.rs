@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::connector::queue::shrink;
 use fogfun_core::limits::Limit;
 
@@ -51,21 +52,21 @@ pub struct DeliveryCall {
     pub deliveries: Bytes,
 }
 
-/// The host's report to the connector on how a [`DeliveryCall`] ended. A text is an error for the operator.
+/// The host's report to the connector on how a [`DeliveryCall`] ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DeliveryOutcome {
     Returned,
     /// The function will never accept one of the results.
-    Refused(String),
+    Refused(Failure),
     /// The function has failed, or could not be called.
-    Failed(String),
+    Failed(Failure),
 }
 
 /// What the end of a call means for its records.
 pub(super) enum CallEnd {
     Delivered(Vec<NumberedRecord>),
-    /// The record becomes a dead letter, with this reason.
-    Refused(NumberedRecord, String),
+    /// The record becomes a dead letter, because of this error.
+    Refused(NumberedRecord, Failure),
     /// The records wait for a retry, for this reason.
     Failed(String),
     /// There is nothing to report: the search for a refused record goes on, or the records were removed.
@@ -84,6 +85,8 @@ pub(super) struct FailureStreak {
     pub(super) since: Instant,
     /// Why the last call failed.
     pub(super) reason: String,
+    /// The function's own part of `reason`.
+    pub(super) failure: Failure,
     /// The number of the record that was alone in the last call.
     culprit: Option<u64>,
     /// How many of the calls had a single record. Only these lengthen the wait, so that a search is quick.
@@ -167,7 +170,7 @@ impl DeliveryQueue {
             self.hurry();
         }
 
-        let reason = match outcome {
+        let (introduction, error) = match outcome {
             DeliveryOutcome::Returned => {
                 self.refusals = 0;
                 if count >= self.batch {
@@ -182,19 +185,17 @@ impl DeliveryQueue {
             DeliveryOutcome::Refused(error) if self.refusals < REFUSALS_MAX => {
                 self.refusals += 1;
                 self.batch = self.batch.div_ceil(2);
-                return CallEnd::Refused(
-                    self.finish(1).remove(0),
-                    format!("the function refused it: {error}"),
-                );
+                return CallEnd::Refused(self.finish(1).remove(0), error);
             }
             // So many refusals suggest a mistake in the function, and the node keeps only so many dead
             // letters.
             DeliveryOutcome::Refused(error) => {
-                format!("the function has refused the last {REFUSALS_MAX} results, and the next too: {error}")
+                (format!("the function has refused the last {REFUSALS_MAX} results, and the next too"), error)
             }
-            DeliveryOutcome::Failed(error) => format!("the call of the function failed: {error}"),
+            DeliveryOutcome::Failed(error) => ("the call of the function failed".to_owned(), error),
         };
-        self.on_failure(now, call, count, reason.clone());
+        let reason = format!("{introduction}: {error}");
+        self.on_failure(now, call, count, reason.clone(), error);
         CallEnd::Failed(reason)
     }
 
@@ -205,7 +206,14 @@ impl DeliveryQueue {
         finished
     }
 
-    fn on_failure(&mut self, now: Instant, call: RunningCall, count: usize, reason: String) {
+    fn on_failure(
+        &mut self,
+        now: Instant,
+        call: RunningCall,
+        count: usize,
+        reason: String,
+        failure: Failure,
+    ) {
         let is_single = count == 1;
         let earlier = self.streak.take();
         let since = earlier.as_ref().map_or(call.began, |streak| streak.since);
@@ -214,7 +222,8 @@ impl DeliveryQueue {
         let wait = if is_single { RETRY_BACKOFF.nth(single_failures) } else { RETRY_BACKOFF.first };
 
         let culprit = is_single.then_some(call.last);
-        self.streak = Some(FailureStreak { since, reason, culprit, single_failures, retry_at: now + wait });
+        self.streak =
+            Some(FailureStreak { since, reason, failure, culprit, single_failures, retry_at: now + wait });
         self.last_suspect = Some(call.last);
     }
 

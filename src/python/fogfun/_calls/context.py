@@ -80,6 +80,7 @@ class Extension(NamedTuple):
     takes_carried_continuations: bool
     takes_short_tickets: bool
     takes_endings: bool
+    takes_failure: bool
 
 
 class CallContext(UserFacingContext):

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from typing import Any, Iterable
+import zlib
+from typing import Any, Iterable, NamedTuple
 
 FAILED_TICK = "_fogfun_schedule"
 """The attribute of a function's exception that has a note for its summary, if the message was a tick."""
@@ -17,6 +18,9 @@ often has the password.
 """
 
 _CAUSE_CHARACTERS_MAX = 400
+_TRACEBACK_BYTES_MAX = 4096
+# The most exceptions of a chain that a traceback shows.
+_CHAIN_MAX = 8
 PACKAGE_FOLDERS = {"site-packages", "dist-packages"}
 # The type and the lines of each error so far. The program's code bounds their number.
 _SEEN: dict[Any, object] = {}
@@ -64,6 +68,16 @@ class Skipped:
         self.method = method
         self.is_kept = False
         """Whether the node should keep the record, because it was meant for a method and none takes it."""
+
+
+class Failure(NamedTuple):
+    """An exception as the node keeps it."""
+
+    cause: str
+    place: str
+    site: int
+    """Names the mistake. It stays the same for other values, and if its line moves."""
+    traceback: bytes
 
 
 def show_skipped(reason: str) -> None:
@@ -118,16 +132,68 @@ def place_in_stack(stack: Iterable[traceback.FrameSummary], *, quotes_code: bool
 
 def explain(error: BaseException) -> tuple[str, str]:
     """Returns a one-line summary (the cause, then the line of user code) and the full traceback."""
-    frames = _without_machinery(traceback.extract_tb(error.__traceback__))
-    whole = "".join(traceback.format_exception_only(type(error), error)).strip()
-    # The node quotes only the beginning of a summary, which must still reach the user's line.
-    summary = " ".join(whole.split())
-    if len(summary) > _CAUSE_CHARACTERS_MAX:
-        summary = summary[:_CAUSE_CHARACTERS_MAX] + "…"
-    summary += vars(error).get(FAILED_TICK, "")
-    summary += _place(frames, quotes_code=OF_ASKED_FUNCTION not in vars(error))
+    frames = _frames_of(error)
+    summary = _cause(error) + _place(frames, quotes_code=OF_ASKED_FUNCTION not in vars(error))
     listed = "".join(traceback.format_list(frames))
-    return summary, f"Traceback (most recent call last):\n{listed}{whole}"
+    return summary, f"Traceback (most recent call last):\n{listed}{_message(error)}"
+
+
+def failure_of(error: BaseException) -> Failure | None:
+    """Returns `None` unless a line of the user's code has raised the error in this call."""
+    frame = _innermost(_frames_of(error))
+    if frame is None or isinstance(error, EarlierReject) or OF_ASKED_FUNCTION in vars(error):
+        return None
+
+    mistake = (type(error).__qualname__, os.path.basename(frame.filename), frame.name, frame.line)
+    site = zlib.crc32(ascii(mistake).encode())
+    return Failure(_cause(error), _line_of(frame, quotes_code=True), site, _traceback(error, frame))
+
+
+def _traceback(error: BaseException, quoted: traceback.FrameSummary) -> bytes:
+    """Lists the frames of an error and its causes. Other lines and a cause's message may hold a secret."""
+    parts = []
+    for link in reversed(_chain_of(error)):
+        lines = ["Traceback (most recent call last):"]
+        for frame in _frames_of(link):
+            lines.append(f'  File "{frame.filename}", line {frame.lineno}, in {frame.name}')
+            if link is error and (frame.filename, frame.lineno) == (quoted.filename, quoted.lineno):
+                lines.append(f"    {frame.line}")
+        # Many calls show this traceback, so their own messages stand beside it.
+        lines.append(type(link).__qualname__)
+        parts.append("\n".join(lines))
+
+    whole = "\n\nThat led to the next exception.\n\n".join(parts).encode(errors="backslashreplace")
+    if len(whole) <= _TRACEBACK_BYTES_MAX:
+        return whole
+    half = _TRACEBACK_BYTES_MAX // 2 - 4
+    return whole[:half].rpartition(b"\n")[0] + b"\n  ...\n" + whole[-half:].partition(b"\n")[2]
+
+
+def _chain_of(error: BaseException) -> list[BaseException]:
+    chain = [error]
+    while len(chain) < _CHAIN_MAX:
+        last = chain[-1]
+        earlier = last.__cause__ if last.__suppress_context__ else last.__context__
+        if earlier is None:
+            break
+        chain.append(earlier)
+    return chain
+
+
+def _frames_of(error: BaseException) -> list[traceback.FrameSummary]:
+    return _without_machinery(traceback.extract_tb(error.__traceback__))
+
+
+def _message(error: BaseException) -> str:
+    return "".join(traceback.format_exception_only(type(error), error)).strip()
+
+
+def _cause(error: BaseException) -> str:
+    # The node quotes only the beginning of a summary, which must still reach the user's line.
+    cause = " ".join(_message(error).split())
+    if len(cause) > _CAUSE_CHARACTERS_MAX:
+        cause = cause[:_CAUSE_CHARACTERS_MAX] + "…"
+    return cause + str(vars(error).get(FAILED_TICK, ""))
 
 
 def _is_new(error: BaseException, stack: Iterable[tuple[Any, int]]) -> bool:
@@ -146,16 +212,22 @@ def _without_machinery(frames: Iterable[traceback.FrameSummary]) -> list[traceba
 
 def _place(frames: list[traceback.FrameSummary], *, quotes_code: bool = True) -> str:
     """Names the innermost line of the user's own code."""
+    frame = _innermost(frames)
+    return "" if frame is None else f" ({_line_of(frame, quotes_code=quotes_code)})"
+
+
+def _innermost(frames: list[traceback.FrameSummary]) -> traceback.FrameSummary | None:
     own = [frame for frame in frames if is_of_user(frame.filename)]
     if not own:
         # The program is itself an installed package, or has no file. Its outermost frame is the function.
         outside = [frame for frame in frames if not _is_of_python(frame.filename)] or frames
         own = [frame for frame in outside if frame.filename == outside[0].filename]
-    if not own:
-        return ""
-    frame = own[-1]
+    return own[-1] if own else None
+
+
+def _line_of(frame: traceback.FrameSummary, *, quotes_code: bool) -> str:
     code = f": {frame.line}" if quotes_code else ""
-    return f" ({os.path.basename(frame.filename)}, line {frame.lineno}, in {frame.name}{code})"
+    return f"{os.path.basename(frame.filename)}, line {frame.lineno}, in {frame.name}{code}"
 
 
 def is_of_user(path: str) -> bool:

@@ -47,7 +47,7 @@ from .._calls.context import (
     sdk_address,
 )
 from .._calls.effects import Effects
-from .._calls.errors import FAILED_TICK, UNUSED, Refuse, Reject, Skipped, report, show_skipped
+from .._calls.errors import FAILED_TICK, UNUSED, Refuse, Reject, Skipped, failure_of, report, show_skipped
 from .._calls.headers import schedule_of
 from .._calls.unawaited import never_awaited, watch_coroutines
 from .._values.typed import TYPENAME, WINDOWS_MESSAGE, OtherType, value_parts
@@ -196,10 +196,11 @@ class Handler:
                 # Written past `__setattr__`, which an exception may forbid.
                 vars(error)[FAILED_TICK] = _tick_note(function, context.headers)
                 says_more_than_failure = handled > 0 or isinstance(error, Reject)
-                if extension.takes_partial_reply and says_more_than_failure:
+                if extension.takes_failure or extension.takes_partial_reply and says_more_than_failure:
                     times = _times(elapsed_us) if by_message else b""
                     notes = _notes(typename, skipped, handled)
-                    return effects.encode(specs) + notes + unread + _stop(handled, error) + times
+                    stop = _stop(handled, error, extension)
+                    return effects.encode(specs) + notes + unread + stop + times
                 raise
             if context.must_overtake and extension.takes_window_stop and handled + 1 < len(messages):
                 times = _times(elapsed_us) if by_message else b""
@@ -310,10 +311,16 @@ def _text(tag: bytes, text: str) -> bytes:
     return field(tag, text[:_TEXT_CHARACTERS_MAX].encode(errors="backslashreplace"))
 
 
-def _stop(handled: int, error: BaseException) -> bytes:
+def _stop(handled: int, error: BaseException, extension: Extension) -> bytes:
     count = b"\x08" + varint(handled) if handled else b""
     rejection = b"\x18\x01" if isinstance(error, Reject) else b""
-    return field(b"\xc2\x3e", count + field(b"\x12", report(error)) + rejection)
+    summary = report(error)
+    failure = failure_of(error) if extension.takes_failure else None
+    if failure is None:
+        return field(b"\xc2\x3e", count + field(b"\x12", summary) + rejection)
+
+    parts = _text(b"\x12", failure.cause) + _text(b"\x2a", failure.place) + b"\x30" + varint(failure.site)
+    return field(b"\xc2\x3e", count + parts + field(b"\x3a", failure.traceback) + rejection)
 
 
 def _stop_for_window(handled: int) -> bytes:
@@ -353,6 +360,7 @@ def _read_extension(encoded: bytes) -> Extension:
         takes_carried_continuations=bool(parts.get(8)),
         takes_short_tickets=bool(parts.get(9)),
         takes_endings=bool(parts.get(10)),
+        takes_failure=bool(parts.get(11)),
     )
 
 

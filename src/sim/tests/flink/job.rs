@@ -88,7 +88,7 @@ impl Job {
     }
 
     pub(super) fn send(&mut self, target: Address, argument: TypedValue) {
-        self.state.queue.push_back((target, Envelope { caller: None, value: argument, headers: None }));
+        self.state.queue.push_back((target, Envelope::new(None, argument, None)));
     }
 
     /// Returns the records that the checkpoint commits.
@@ -180,7 +180,7 @@ impl Job {
     }
 
     fn apply(&mut self, own: &Address, result: &[u8]) {
-        let from_own = |argument| Envelope { caller: Some(own.clone()), value: argument, headers: None };
+        let from_own = |argument| Envelope::new(Some(own.clone()), argument, None);
         for message in fields(result, 2) {
             self.state.queue.push_back((address(message, 1), from_own(value(message, 2).to_typed_value())));
         }

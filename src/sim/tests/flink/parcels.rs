@@ -11,7 +11,7 @@ use super::*;
 #[test]
 fn parcels_keep_their_bytes() {
     let target = Address::new(ECHO, "a").unwrap();
-    let message = Envelope { caller: Some(target.clone()), value: "one".to_owned().into(), headers: None };
+    let message = Envelope::new(Some(target.clone()), "one".to_owned().into(), None);
     let typename = i64::TYPENAME.into();
     let unknown_fields = UnknownFields::NONE;
     let value = StateValue { typename, value: 7_i64.encode(), expires_at_ms: Some(9_000), unknown_fields };
@@ -51,7 +51,7 @@ fn parcels_keep_their_bytes() {
 #[test]
 fn a_request_is_read_as_the_node_writes_it() {
     let target = Address::new(ECHO, "a").unwrap();
-    let message = Envelope { caller: Some(target.clone()), value: "one".to_owned().into(), headers: None };
+    let message = Envelope::new(Some(target.clone()), "one".to_owned().into(), None);
     let body = encode_request(&target, [("count", None)].into_iter(), [&message].into_iter());
     let request = BatchRequest::decode(&body).unwrap();
     assert_eq!((request.target.to_address(), request.message(0)), (Ok(target), Some(message)));

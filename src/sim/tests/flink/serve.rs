@@ -104,7 +104,7 @@ fn a_token_that_is_in_use_is_replaced() {
 fn a_reply_to_a_waiting_client_goes_to_the_node() {
     let mut job = Job::new(application(""));
     let caller = Address::new(REPLY_TYPE, "7").ok();
-    let envelope = Envelope { caller, value: "reply 1".to_owned().into(), headers: None };
+    let envelope = Envelope::new(caller, "reply 1".to_owned().into(), None);
     job.read("a", &Parcel::message(&Address::new(COUNTER, "a").unwrap(), &envelope).encode());
     assert_eq!(run(&mut job), ["to fogfun/http/7"]);
 }
@@ -112,7 +112,7 @@ fn a_reply_to_a_waiting_client_goes_to_the_node() {
 #[test]
 fn the_door_passes_on_nothing_at_which_flink_would_fail() {
     let mut job = Job::new(application(""));
-    let envelope = Envelope { caller: None, value: "time 0".to_owned().into(), headers: None };
+    let envelope = Envelope::new(None, "time 0".to_owned().into(), None);
     let stranger = Address::new(TypeName::from_static("no/endpoint"), "a").unwrap();
     for record in [Parcel::message(&stranger, &envelope).encode(), b"junk".to_vec(), Vec::new()] {
         job.read("a", &record);
@@ -195,7 +195,7 @@ fn a_batch_that_would_outlast_flinks_patience_ends_with_dead_letters() {
 fn a_message_for_a_namespace_that_flink_lacks_is_a_dead_letter() {
     let mut job = Job::new(application(""));
     job.path = format!("/{NAMESPACES}{}/0", tag_of("far"));
-    let envelope = Envelope { caller: None, value: "time 0".to_owned().into(), headers: None };
+    let envelope = Envelope::new(None, "time 0".to_owned().into(), None);
     job.read("a", &Parcel::message(&Address::new(COUNTER, "a").unwrap(), &envelope).encode());
     send(&mut job, &COUNTER, "b", &["operated 1"]);
     send(&mut job, &FAR, "c", &["one"]);
@@ -206,7 +206,7 @@ fn a_message_for_a_namespace_that_flink_lacks_is_a_dead_letter() {
 #[test]
 fn a_call_that_hangs_is_named_after_ten_seconds() {
     let mut endpoint = application("").flink_endpoint().unwrap();
-    let envelope = Envelope { caller: None, value: "one".to_owned().into(), headers: None };
+    let envelope = Envelope::new(None, "one".to_owned().into(), None);
     let target = Address::new(FAR, "a").unwrap();
     let body = encode_request(&target, [("fogfun_state", None)].into_iter(), [&envelope].into_iter());
     let mut exchange = OpenRequest::new(&endpoint, BatchRequest::decode(&body).unwrap(), 0);

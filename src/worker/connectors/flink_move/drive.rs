@@ -9,14 +9,14 @@ use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::value::TypeName;
-use fogfun_core::value::message::Message;
 use fogfun_core::value::question::QUESTION_TYPENAME;
 
 use super::{damage, read_page, relayed, unbound};
-use crate::channels::{credit_of, join, split};
+use crate::channels::credit_of;
 use crate::connectors::Connectors;
 use crate::epochs::Urgency;
 use crate::instances::{Instance, InstanceIndex};
+use crate::io::AddressedEnvelope;
 use crate::io::{ChannelItem, FlinkMoveItem};
 use crate::{InvocationMonitor, Worker, WorkerConfig};
 
@@ -77,7 +77,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let Instance { address, mailbox, group, .. } = self.instances.at(at);
         if let Some(waiting) = mailbox.pop() {
             let group = *group;
-            let message = relayed(join(address.clone(), waiting.envelope));
+            let message = relayed(AddressedEnvelope { target: address.clone(), envelope: waiting.envelope });
             self.epochs.add_dirty(credit_of(&message) as usize);
             self.send(now, group, message);
         }
@@ -85,7 +85,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Delivers what a function on Flink sends to the node.
-    pub(crate) fn take_from_gateway(&mut self, now: Instant, index: ConnectorIndex, message: Message) {
+    pub(crate) fn take_from_gateway(
+        &mut self,
+        now: Instant,
+        index: ConnectorIndex,
+        message: AddressedEnvelope,
+    ) {
         let from = self.connectors.slots[index].home().key_group;
         self.epochs.add_dirty(credit_of(&message) as usize);
         let name = if *message.target.function_type() == CONNECTOR_TYPE {
@@ -98,15 +103,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.send(now, from, message);
             return;
         };
-        if let Some(caller) = &message.caller {
+        if let Some(caller) = &message.envelope.caller {
             let function = self.functions.index_of(caller.function_type());
             self.functions.flows().went_out(function, self.connectors.flow_of(egress));
         }
-        if message.argument.typename == QUESTION_TYPENAME {
+        let envelope = message.envelope;
+        if envelope.value.typename == QUESTION_TYPENAME {
             // The question's headers already contain the time at which it was asked.
-            return self.pass_question(now, egress, from, split(message).1);
+            return self.pass_question(now, egress, from, envelope);
         }
-        self.pass_to_connector(now, egress, from, message.caller, message.argument, Urgency::Prompt);
+        self.pass_to_connector(now, egress, from, envelope.caller, envelope.value, Urgency::Prompt);
     }
 }
 

@@ -10,7 +10,7 @@ use fogfun_core::value::{Address, HttpRequest, TypedValue};
 use fogfun_http::egress::{AbortRequest, Reply};
 
 use super::*;
-use crate::channels::join;
+use crate::io::AddressedEnvelope;
 
 pub(super) const ASKED: &str = "url: 'http://web/{caller.id}', format: text, answers: true";
 pub(super) const TIMEOUT_MS: u64 = 60_000;
@@ -230,9 +230,10 @@ fn q7_a_clock_that_was_read_after_the_turn_began_ends_the_question_before_its_re
 fn q7_the_time_on_the_way_to_the_egress_counts() {
     let mut rig = rig();
     rig.show_clock(NOON_MS + TIMEOUT_MS);
-    let mut envelope = Envelope { caller: Some(address("test/a", "a")), value: question("1"), headers: None };
+    let mut envelope = Envelope::new(Some(address("test/a", "a")), question("1"), None);
     fogfun_core::value::message::Headers::stamp(&mut envelope.headers, NOON_MS);
-    let message = join(Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(), envelope);
+    let message =
+        AddressedEnvelope { target: Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(), envelope };
     let now = rig.bench.now;
     rig.bench.workers[0].take_from_gateway(now, rig.connector, message);
     assert_eq!(rig.commit(&[]), []);
@@ -251,8 +252,11 @@ fn q7_a_question_from_flink_waits_for_a_trusted_clock() {
         headers.mark_queued();
         headers.push("time", NOON_MS.to_string().as_bytes());
         let caller = Some(address("test/a", "a"));
-        let envelope = Envelope { caller, value: question("1"), headers: Some(headers.into()) };
-        let message = join(Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(), envelope);
+        let envelope = Envelope::new(caller, question("1"), Some(headers.into()));
+        let message = AddressedEnvelope {
+            target: Address::new(crate::CONNECTOR_TYPE, WEB.as_str()).unwrap(),
+            envelope,
+        };
         rig.bench.workers[0].take_from_gateway(now, rig.connector, message);
         assert_eq!(rig.commit(&[]), []);
 
@@ -317,14 +321,10 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
 fn q10_a_question_at_which_a_function_keeps_failing_is_rejected_and_no_dead_letter() {
     let mut rig = rig();
     rig.send(&[("a", "function")]);
-    let client = Envelope {
-        caller: Some(Address::new(REPLY_TYPE, "1").unwrap()),
-        value: question("x"),
-        headers: None,
-    };
+    let client = Envelope::new(Some(Address::new(REPLY_TYPE, "1").unwrap()), question("x"), None);
     let target = Address::new(OTHER, "y").unwrap();
     let now = rig.bench.now;
-    rig.bench.workers[0].deliver(now, target.key_group(), join(target, client));
+    rig.bench.workers[0].deliver(now, target.key_group(), AddressedEnvelope { target, envelope: client });
     for _ in 0..5 {
         rig.wait(1_000);
         rig.bench.settle();

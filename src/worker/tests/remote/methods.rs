@@ -27,7 +27,7 @@ fn send_record(bench: &mut Bench, id: &str, method: &str) {
     let group = target.key_group();
     let message =
         Message { target, caller: None, argument: "count".into(), headers: Some(Arc::new(headers)) };
-    bench.workers[0].deliver(bench.now, group, message);
+    bench.workers[0].deliver(bench.now, group, message.into());
     bench.settle();
 }
 

@@ -65,7 +65,7 @@ fn the_messages_before_a_failure_run_once_and_the_failure_uses_an_attempt() {
     let batches = answer_until_done(&mut bench, &mut endpoint);
     let letters = bench.events_of("dead-letter");
     // The batch was the first attempt, and the last request has the message behind the bad one.
-    let last_attempt = format!("attempt {}: as asked", batches.len());
+    let last_attempt = format!("as asked (status 500) (program/a/x at `any`, attempt {})", batches.len());
     assert!(letters.len() == 1 && letters[0].contains(&last_attempt), "{letters:?} {batches:?}");
     assert!(batches.iter().all(|&messages| messages == 1), "{batches:?}");
     assert_eq!(counted(&mut bench, "program/a"), long(4));
@@ -77,7 +77,7 @@ fn a_rejected_message_is_a_dead_letter_at_once_wherever_it_stands() {
     // No time passes, so nothing has waited for a retry.
     assert_eq!(answer_all(&mut bench, &mut endpoint), [5, 1, 3, 1]);
     let letters = bench.events_of("dead-letter");
-    let reason = format!("attempt 1: {REJECTS}");
+    let reason = format!("{REJECTS} (program/a/x at `any`, attempt 1)");
     assert!(letters.len() == 2 && letters.iter().all(|letter| letter.ends_with(&reason)), "{letters:?}");
     assert_eq!(counted(&mut bench, "program/a"), long(4));
     assert_eq!(bench.status(0).messages_waiting, 0);

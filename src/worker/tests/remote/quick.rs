@@ -73,8 +73,13 @@ fn a_late_cut_does_not_wait_with_a_message_that_a_slow_call_holds_up() {
         if has_message {
             let target = address("remote/a", "x");
             let group = target.key_group();
-            let message = crate::Message { target, caller: None, argument: "count".into(), headers: None };
-            bench.workers[0].forward_locally(bench.now, group, message);
+            let message = fogfun_core::value::message::Message {
+                target,
+                caller: None,
+                argument: "count".into(),
+                headers: None,
+            };
+            bench.workers[0].forward_locally(bench.now, group, message.into());
             bench.settle();
         }
         bench.pass_time(Duration::ZERO);

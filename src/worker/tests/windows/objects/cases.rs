@@ -86,7 +86,7 @@ impl ChargerNode {
         let target = address("test/charger", "x");
         let group = target.key_group();
         let message = Message { target, caller: None, argument: steps.into(), headers: Some(headers.into()) };
-        bench.workers[0].deliver(bench.now, group, message);
+        bench.workers[0].deliver(bench.now, group, message.into());
     }
 
     fn work_off(&mut self, delivery: Delivery) {
