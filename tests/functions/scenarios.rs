@@ -185,7 +185,7 @@ impl Room {
     }
 
     fn decline(&self) -> Result<u32> {
-        Err(reject("no"))
+        reject("no")
     }
 
     #[then]
