@@ -1,4 +1,4 @@
-//! The commands `serve`, `flink files` and `flink move`.
+//! The commands `flink files` and `flink move`.
 //!
 //! The node carries a move out by itself. `flink move` only orders it, and then shows the status.
 
@@ -13,30 +13,14 @@ use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_flink::order;
 use fogfun_process::clock::wall_ms;
 
-use super::arguments::{FlinkCommand, FlinkMove, Serve};
+use super::arguments::{FlinkCommand, FlinkMove};
 use super::data::with_data;
-use super::load::{listen_address, module_text};
-use super::replica_options::use_replicas;
 use super::status::ask_running_node;
 use super::words::count;
 use super::{Exit, Failure, ask, print, print_error};
 use crate::Module;
-use crate::loading::link_functions;
 
 mod files;
-mod serve;
-
-pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> {
-    let address = listen_address(&arguments.listen)?;
-    if arguments.request_mib == 0 {
-        return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
-    }
-    let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
-    let mut application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
-    use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
-    serve::serve(application, address, arguments.request_mib.saturating_mul(1 << 20))?;
-    Ok(Exit::Done)
-}
 
 pub(super) fn flink(module: Module, command: &FlinkCommand) -> Result<Exit, Failure> {
     match command {

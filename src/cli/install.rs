@@ -1,5 +1,5 @@
-//! The commands `install` and `uninstall`, which manage the systemd service and its application. Both print
-//! each step; with `--dry-run` they only print.
+//! The command `install`, which sets up the systemd service and its application, and the steps of
+//! `uninstall`. Both print each step; with `--dry-run` they only print.
 //!
 //! Without the Debian package, `install` creates the service from the package's files. The commands never
 //! overwrite the operator's settings or remove data.
@@ -24,7 +24,7 @@ use fogfun_module::{LoadErrors, Specification};
 use fogfun_process::clock::wall_ms;
 
 use self::folder::{DROP_IN_PATH, VERSIONS_PATH};
-use super::arguments::{Install, Uninstall};
+use super::arguments::Install;
 use super::data::is_step_of_deploy;
 use super::terminal::put;
 use super::{Exit, Failure, print, status};
@@ -185,15 +185,6 @@ fn is_new_board(status: &Status) -> bool {
     status.node.cluster.as_ref().is_some_and(|cluster| cluster.boards.is_empty())
 }
 
-pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
-    let root = InstallRoot::new(arguments.root.as_deref(), arguments.dry_run)?;
-    root.uninstall()?;
-    print(
-        "Kept: /var/lib/fogfun (the state of every function), /etc/fogfun, /etc/default/fogfun, the user fogfun",
-    );
-    Ok(Exit::Done)
-}
-
 /// Where this binary comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BinaryOrigin {
@@ -204,14 +195,14 @@ enum BinaryOrigin {
 }
 
 /// The target of an installation: this system, or a directory tree without users and systemd.
-struct InstallRoot {
+pub(super) struct InstallRoot {
     path: PathBuf,
     is_system: bool,
     is_dry: bool,
 }
 
 impl InstallRoot {
-    fn new(path: Option<&Path>, is_dry: bool) -> Result<Self, Failure> {
+    pub(super) fn new(path: Option<&Path>, is_dry: bool) -> Result<Self, Failure> {
         let is_system = path.is_none();
         if is_system && !is_dry && !rustix::process::geteuid().is_root() {
             // The `PATH` of sudo has neither a virtual environment nor Cargo's directory.
@@ -334,7 +325,7 @@ impl InstallRoot {
         self.run("systemctl daemon-reload")
     }
 
-    fn uninstall(&self) -> Result<(), String> {
+    pub(super) fn uninstall(&self) -> Result<(), String> {
         if self.path.join(ADDRESS_UNIT_PATH).exists() {
             self.run("systemctl disable --now fogfun-address")?;
         }

@@ -16,6 +16,7 @@ mod bare_names;
 mod board;
 mod call;
 mod cargo;
+mod check;
 mod check_result;
 mod classes;
 mod cluster;
@@ -31,6 +32,7 @@ mod describe;
 mod dev;
 mod dlq;
 mod doctor;
+mod env_file;
 #[cfg(feature = "tools")]
 mod environment;
 mod excerpt;
@@ -43,6 +45,8 @@ mod install;
 mod launch;
 mod listener;
 mod load;
+#[cfg(feature = "tools")]
+mod logs;
 mod messages;
 mod migrate;
 mod module_file;
@@ -55,8 +59,11 @@ mod repair;
 mod replay;
 mod replica;
 mod replica_options;
+mod run;
 #[cfg(feature = "tools")]
 mod secret_files;
+#[cfg(feature = "flink")]
+mod serve;
 #[cfg(feature = "sim")]
 mod sim;
 mod sites;
@@ -72,6 +79,7 @@ mod temporary;
 mod terminal;
 mod timers;
 mod top;
+mod uninstall;
 mod why;
 mod wiring;
 mod words;
@@ -241,9 +249,9 @@ fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {
         Command::New(new) => new::new(&new),
         #[cfg(feature = "tools")]
         Command::Dev(dev) => dev::dev(&module, &dev),
-        Command::Run(run) => load::run(module, &run),
+        Command::Run(run) => run::run(module, &run),
         Command::Replica(arguments) => replica::replica(module, &arguments),
-        Command::Check(check) => load::check(module, &check),
+        Command::Check(check) => check::check(module, &check),
         #[cfg(feature = "tools")]
         Command::Demo(demo) => demo::demo(&demo),
         Command::State(state) => state::state(state.command),
@@ -255,10 +263,10 @@ fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {
         #[cfg(feature = "flink")]
         Command::Flink(arguments) => flink::flink(module, &arguments.command),
         #[cfg(feature = "flink")]
-        Command::Serve(serve) => flink::serve(module, &serve),
+        Command::Serve(serve) => serve::serve(module, &serve),
         Command::Status(status) => status::status(&status),
         #[cfg(feature = "tools")]
-        Command::Logs(logs) => deploy::on::logs::logs(&logs),
+        Command::Logs(logs) => logs::logs(&logs),
         Command::Top(top) => top::top(&top),
         Command::Why(why) => why::why(why),
         #[cfg(feature = "tools")]
@@ -275,7 +283,7 @@ fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {
         #[cfg(feature = "tools")]
         Command::Deploy(arguments) => deploy::commands::deploy(&arguments),
         Command::Install(install) => install::install(&install, &module.built_in()),
-        Command::Uninstall(uninstall) => install::uninstall(&uninstall),
+        Command::Uninstall(uninstall) => uninstall::uninstall(&uninstall),
         #[cfg(not(feature = "tools"))]
         Command::Replay(arguments) => excerpt::send(&arguments),
         #[cfg(not(feature = "tools"))]

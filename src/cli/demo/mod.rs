@@ -21,7 +21,7 @@ use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 
 use super::arguments::{Demo, Run};
-use super::{Exit, Failure, load, print_error};
+use super::{Exit, Failure, print_error, run};
 
 mod benchmark;
 mod books;
@@ -66,7 +66,7 @@ pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {
 /// Runs the node in the demo's child process.
 pub(super) fn node(arguments: &[&str]) -> Result<Exit, Failure> {
     let run = Run::from_args(&[NODE_COMMAND], arguments).map_err(|early| Failure::usage(early.output))?;
-    load::run(Module::new().bind(fridge::FRIDGE, fridge::fridge(ALARM_DELAY)), &run)
+    run::run(Module::new().bind(fridge::FRIDGE, fridge::fridge(ALARM_DELAY)), &run)
 }
 
 #[derive(Debug, Clone)]

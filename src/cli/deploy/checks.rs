@@ -14,10 +14,10 @@ use super::application::sdk::PROTOBUF;
 use super::application::values::DEVICES_PASSWORD;
 use super::board::facts::{BoardFacts, ClusterRole, active};
 use super::board::ssh::pasteable;
-use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
 use super::settings::{ADDRESS, DeploySettings, LISTENER, SNAPSHOTS};
 use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
+use crate::cli::env_file::{VARIABLES_FILE, Variables};
 
 const DISABLE_MOSQUITTO: &str = "sudo systemctl disable --now mosquitto";
 pub(super) const SET_ASIDE: &str =

@@ -3,9 +3,9 @@
 use super::fleet;
 use super::on;
 use super::passwd;
-use super::settings::env_file;
 use super::settings::site::Site;
 use crate::cli::arguments::{self, Deploy};
+use crate::cli::env_file;
 use crate::cli::{Exit, Failure, environment, help};
 
 pub(in crate::cli) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {

@@ -15,7 +15,7 @@
 mod address;
 mod application;
 mod back;
-mod board;
+pub(crate) mod board;
 mod checks;
 pub(super) mod commands;
 mod console;
@@ -54,10 +54,10 @@ use self::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use self::rollout::{HaltReason, Rollout};
 use self::service::ServiceBackend;
 use self::settings::DeploySettings;
-use self::settings::env_file::Variables;
 use self::swarm::SwarmBackend;
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
+use crate::cli::env_file::Variables;
 
 /// The user's choice of a back end.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

@@ -34,9 +34,9 @@ use super::{Application, VersionSource};
 use crate::cli::Failure;
 use crate::cli::deploy::board::facts::BoardFacts;
 use crate::cli::deploy::settings::DeploySettings;
-use crate::cli::deploy::settings::env_file::VARIABLES_FILE;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, SITES, Site};
 use crate::cli::deploy::tree::{entries, files_in};
+use crate::cli::env_file::VARIABLES_FILE;
 use crate::cli::install::copy;
 use crate::cli::temporary::TemporaryDirectory;
 

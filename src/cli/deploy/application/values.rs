@@ -9,8 +9,8 @@ use super::difference::{ChangeEffect, Difference};
 use super::listener;
 use crate::cli::deploy::BackendChoice;
 use crate::cli::deploy::board::facts::{BoardFacts, newest};
-use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
 use crate::cli::deploy::settings::{ADDRESS, DeploySettings, LISTENER, REPLICAS, SNAPSHOTS};
+use crate::cli::env_file::{VARIABLES_FILE, Variables};
 
 pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
 pub(crate) const ACCESS_LIST: &str = "access.acl";

@@ -2,7 +2,6 @@
 
 pub(crate) mod address;
 mod health;
-pub(crate) mod logs;
 
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::net::Ipv4Addr;

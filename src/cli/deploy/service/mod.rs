@@ -23,10 +23,10 @@ use super::board::ssh::{Ssh, SshError};
 use super::checks::PreflightChecks;
 use super::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use super::settings::DeploySettings;
-use super::settings::env_file::{self, Variables};
 use super::{Backend, BackendChoice, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
+use crate::cli::env_file::{self, Variables};
 
 pub(super) struct ServiceBackend;
 

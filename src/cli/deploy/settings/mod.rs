@@ -1,6 +1,5 @@
 //! The arguments of `deploy`, and the file `deploy.conf`, which stores some of them but no secret.
 
-pub(crate) mod env_file;
 pub(crate) mod membership;
 pub(crate) mod site;
 
@@ -9,10 +8,10 @@ use std::net::Ipv4Addr;
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use self::env_file::is_name;
 use self::site::{SETTINGS_FILE, Site};
 use super::BackendChoice;
 use crate::cli::arguments::Deploy;
+use crate::cli::env_file::{self, is_name};
 
 /// The name of the snapshot setting, both in `deploy.conf` and after `--unset`.
 pub(crate) const SNAPSHOTS: &str = "snapshots";

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use fogfun_core::admin::wording::shell_quoted;
 
-use super::env_file::{self, VARIABLES_FILE, Variables};
 use crate::cli::deploy::tree::{entries, files_in};
+use crate::cli::env_file::{self, VARIABLES_FILE, Variables};
 
 pub(crate) const SITES: &str = "sites";
 pub(crate) const SETTINGS_FILE: &str = "deploy.conf";

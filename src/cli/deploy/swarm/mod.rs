@@ -29,10 +29,10 @@ use super::board::ssh::{Ssh, SshError};
 use super::checks::PreflightChecks;
 use super::rollout::plan::{PlanExtensionPoint, PlanInputs, RolloutStep};
 use super::settings::DeploySettings;
-use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::{Backend, BackendProperties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
+use crate::cli::env_file::{VARIABLES_FILE, Variables};
 
 pub(super) struct SwarmBackend;
 

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use crate::cli::deploy::settings::env_file::Variables;
+use crate::cli::env_file::Variables;
 
 #[derive(Default)]
 pub(crate) struct NodeOptions {

@@ -16,10 +16,10 @@ use crate::cli::deploy::on::CommandRouting;
 use crate::cli::deploy::restore;
 use crate::cli::deploy::rollout::takeover;
 use crate::cli::deploy::service::peers;
-use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
 use crate::cli::deploy::swarm::machines::lost_machines;
 use crate::cli::deploy::watch::{Baseline, UpdateVerdict};
+use crate::cli::env_file::Variables;
 use crate::cli::help;
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {

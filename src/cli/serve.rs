@@ -1,4 +1,4 @@
-//! The process of `serve`: an HTTP server for Flink in front of the module's functions, on one thread.
+//! The command `serve`: an HTTP server for Flink in front of the module's functions, on one thread.
 //!
 //! The path of a request ends with the difference between Unix time and runtime time (the functions' clock),
 //! in milliseconds.
@@ -25,11 +25,28 @@ use hyper::{Method, Request, StatusCode};
 use smol::Timer;
 use smol::lock::Semaphore;
 
-use crate::cli::start_check::with_programs;
-use crate::cli::{Failure, stateless};
+use super::arguments::Serve;
+use super::load::{listen_address, module_text};
+use super::replica_options::use_replicas;
+use super::start_check::with_programs;
+use super::{Exit, Failure, stateless};
+use crate::Module;
+use crate::loading::link_functions;
+
+pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> {
+    let address = listen_address(&arguments.listen)?;
+    if arguments.request_mib == 0 {
+        return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
+    }
+    let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
+    let mut application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
+    use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
+    serve_until_signal(application, address, arguments.request_mib.saturating_mul(1 << 20))?;
+    Ok(Exit::Done)
+}
 
 /// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.
-pub(crate) fn serve(
+fn serve_until_signal(
     application: Application,
     address: SocketAddr,
     request_bytes_max: usize,

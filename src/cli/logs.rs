@@ -3,13 +3,13 @@
 use std::io::{self, IsTerminal};
 use std::process::Command;
 
-use super::{BoardConnections, exit_of};
-use crate::cli::arguments::Logs;
-use crate::cli::deploy::board::calls::ScriptCall;
-use crate::cli::deploy::board::ssh::ScriptStdin;
-use crate::cli::{Exit, Failure};
+use super::arguments::Logs;
+use super::deploy::board::calls::ScriptCall;
+use super::deploy::board::ssh::ScriptStdin;
+use super::deploy::on::{BoardConnections, exit_of};
+use super::{Exit, Failure};
 
-pub(in crate::cli) fn logs(arguments: &Logs) -> Result<Exit, Failure> {
+pub(super) fn logs(arguments: &Logs) -> Result<Exit, Failure> {
     let call =
         ScriptCall::Logs { lines: arguments.lines, follows: arguments.follow || io::stdout().is_terminal() };
     let Some(board) = &arguments.on else {
