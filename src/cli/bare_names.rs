@@ -7,10 +7,11 @@ use std::path::Path;
 
 use fogfun_host::operator::declarations;
 
-use super::addresses::{CANCEL, warn_of_unknown_type};
 use super::arguments::{Command, DlqCommand, StateCommand};
-use super::status::ask_running_node;
-use super::{Exit, Failure, why};
+use super::commands::status::ask_running_node;
+use super::commands::why;
+use super::node::addresses::{CANCEL, warn_of_unknown_type};
+use super::{Exit, Failure};
 
 /// Adds the namespace to the function type of a command that only reads. Fails if several types have the
 /// name. If none has it, the command runs unchanged.

@@ -1,4 +1,7 @@
-//! The command line: one file per command; exit codes in one place.
+//! The command line: parses the arguments, runs a command, and turns its result into an exit code.
+//!
+//! `commands` has one entry for each command. What several of them share is in `application`, `node` and
+//! `display`.
 
 #![cfg_attr(
     not(all(feature = "flink", feature = "tools")),
@@ -8,81 +11,13 @@
     )
 )]
 
-mod addresses;
-mod all_objects;
+mod application;
 mod arguments;
-mod ask;
 mod bare_names;
-mod board;
-mod call;
-mod cargo;
-mod check;
-mod check_result;
-mod classes;
-mod cluster;
-mod data;
-mod declarations;
-mod decode;
-#[cfg(feature = "tools")]
-mod demo;
-#[cfg(feature = "tools")]
-mod deploy;
-mod describe;
-#[cfg(feature = "tools")]
-mod dev;
-mod dlq;
-mod doctor;
-mod env_file;
-#[cfg(feature = "tools")]
-mod environment;
-mod excerpt;
-#[cfg(feature = "flink")]
-mod flink;
-mod harness;
+mod commands;
+mod display;
 mod help;
-mod http;
-mod install;
-mod launch;
-mod listener;
-mod load;
-#[cfg(feature = "tools")]
-mod logs;
-mod messages;
-mod migrate;
-mod module_file;
-#[cfg(feature = "tools")]
-mod new;
-mod objects;
-mod passwd;
-mod repair;
-#[cfg(feature = "tools")]
-mod replay;
-mod replica;
-mod replica_options;
-mod run;
-#[cfg(feature = "tools")]
-mod secret_files;
-#[cfg(feature = "flink")]
-mod serve;
-#[cfg(feature = "sim")]
-mod sim;
-mod sites;
-mod snapshot;
-mod span;
-mod start_check;
-mod state;
-mod stateless;
-mod status;
-mod suspected_renames;
-mod table;
-mod temporary;
-mod terminal;
-mod timers;
-mod top;
-mod uninstall;
-mod why;
-mod wiring;
-mod words;
+mod node;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -92,7 +27,14 @@ use fogfun_host::compute::helper::{self, HELPER_COMMAND};
 use fogfun_host::programs::shim::{SHIM_COMMAND, shim};
 use fogfun_process::logger::printable;
 
-use self::arguments::Command;
+use self::application::cargo;
+#[cfg(feature = "tools")]
+use self::application::environment;
+use self::commands::run_command;
+#[cfg(feature = "tools")]
+use self::commands::{demo, deploy};
+use self::display::terminal;
+use self::node::{addresses, data};
 use crate::Module;
 
 /// How a command ended; the process's exit code.
@@ -241,64 +183,6 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
         Some(directory) => Failure(exit, data::with_data_in(&text, &directory)),
         None => Failure(exit, text),
     }))
-}
-
-fn run_command(command: Command, module: Module) -> Result<Exit, Failure> {
-    match command {
-        #[cfg(feature = "tools")]
-        Command::New(new) => new::new(&new),
-        #[cfg(feature = "tools")]
-        Command::Dev(dev) => dev::dev(&module, &dev),
-        Command::Run(run) => run::run(module, &run),
-        Command::Replica(arguments) => replica::replica(module, &arguments),
-        Command::Check(check) => check::check(module, &check),
-        #[cfg(feature = "tools")]
-        Command::Demo(demo) => demo::demo(&demo),
-        Command::State(state) => state::state(state.command),
-        Command::Call(arguments) => call::call(&arguments),
-        Command::Dlq(dlq) => dlq::dlq(dlq.command),
-        Command::Messages(messages) => messages::messages(messages.command),
-        Command::Cluster(cluster) => cluster::cluster(&cluster.command),
-        Command::Snapshot(snapshot) => snapshot::snapshot(&snapshot.command),
-        #[cfg(feature = "flink")]
-        Command::Flink(arguments) => flink::flink(module, &arguments.command),
-        #[cfg(feature = "flink")]
-        Command::Serve(serve) => serve::serve(module, &serve),
-        Command::Status(status) => status::status(&status),
-        #[cfg(feature = "tools")]
-        Command::Logs(logs) => logs::logs(&logs),
-        Command::Top(top) => top::top(&top),
-        Command::Why(why) => why::why(why),
-        #[cfg(feature = "tools")]
-        Command::Replay(arguments) if arguments.on.is_some() || arguments.file.is_some() => {
-            deploy::commands::adopt_variables(arguments.on.as_deref())
-                .and_then(|()| replay::replay(module, &arguments))
-        }
-        #[cfg(feature = "tools")]
-        Command::Replay(arguments) => replay::replay(module, &arguments),
-        Command::Sites(arguments) => sites::sites(&arguments),
-        Command::Timers(timers) => timers::timers(timers),
-        Command::Doctor(doctor) => doctor::doctor(&module, &doctor),
-        Command::Passwd(arguments) => passwd::passwd(&arguments),
-        #[cfg(feature = "tools")]
-        Command::Deploy(arguments) => deploy::commands::deploy(&arguments),
-        Command::Install(install) => install::install(&install, &module.built_in()),
-        Command::Uninstall(uninstall) => uninstall::uninstall(&uninstall),
-        #[cfg(not(feature = "tools"))]
-        Command::Replay(arguments) => excerpt::send(&arguments),
-        #[cfg(not(feature = "tools"))]
-        Command::New(_) | Command::Dev(_) | Command::Demo(_) | Command::Logs(_) | Command::Deploy(_) => {
-            Err(Failure::without("tools"))
-        }
-        #[cfg(not(feature = "flink"))]
-        Command::Flink(_) | Command::Serve(_) => Err(Failure::without("flink")),
-        #[cfg(feature = "sim")]
-        Command::Sim(arguments) => sim::sim(&arguments),
-        #[cfg(not(feature = "sim"))]
-        Command::Sim(_) => Err(Failure::usage(
-            "this program was built without its simulator: `cargo run --profile simulator --features sim --bin fogfun -- sim`",
-        )),
-    }
 }
 
 fn ended(done: Result<Exit, Failure>) -> Exit {
