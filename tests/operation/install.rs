@@ -85,6 +85,22 @@ fn variables_are_installed_as_utf_8_or_refused_with_their_line() {
 }
 
 #[test]
+fn a_variable_that_systemd_would_read_with_its_comment_is_refused_before_any_change() {
+    let Some(home) = home_with_application() else { return };
+    fs::write(home.path().join("variables"), "BROKER=nas\nTOKEN=secret # since May\n").unwrap();
+    for option in ["--dry-run", ""] {
+        let command =
+            format!("venv/bin/fogfun install 'mein Büro' --root root --variables variables {option}");
+        let refusal = run(home.path(), &command).unwrap_err();
+        assert!(
+            refusal.contains("variables:2: systemd would read") && !refusal.contains("secret"),
+            "{refusal}"
+        );
+    }
+    assert!(!home.path().join("root/opt").exists());
+}
+
+#[test]
 fn only_root_can_read_the_settings_even_if_they_were_open() {
     let home = scratch("install");
     let script = r#"for _ in new existing; do

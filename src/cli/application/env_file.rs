@@ -33,6 +33,11 @@ pub(crate) enum SyntaxError {
     AfterQuote,
     #[error("this line is not UTF-8: {SAVE_AS_UTF_8}")]
     Encoding,
+    #[error(
+        "systemd would read this line differently: write NAME='value', without `export`, and give a comment \
+         a line of its own"
+    )]
+    NotForSystemd,
 }
 
 /// Reads the variables from the file at `path`. A missing file counts as empty.
@@ -47,6 +52,19 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
 
 /// Parses `NAME=value` lines. An error has the number of the line on which the faulty assignment begins.
 pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
+    parse_with(text, |_, _| true)
+}
+
+/// Like [`parse`], but refuses what systemd would read differently in an `EnvironmentFile`.
+pub(crate) fn parse_for_systemd(text: &str) -> Result<Variables, (usize, SyntaxError)> {
+    parse_with(text, |source, value| as_systemd_reads(source).is_some_and(|other| other == value))
+}
+
+/// `is_accepted` gets the text and the value of each assignment.
+fn parse_with(
+    text: &str,
+    is_accepted: impl Fn(&str, &str) -> bool,
+) -> Result<Variables, (usize, SyntaxError)> {
     // A CR in quotes belongs to the value, unless the file has no other line ends.
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
     let text = text.replace(line_end, "\n");
@@ -62,12 +80,42 @@ pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
             if is_garbled(&value) {
                 return Err((number, SyntaxError::Encoding));
             }
+            if !is_accepted(&rest[..rest.len() - after.len()], &value) {
+                return Err((number, SyntaxError::NotForSystemd));
+            }
             variables.insert(name.to_owned(), value);
             rest = after;
         }
         rest = rest.trim_start();
     }
     Ok(variables)
+}
+
+/// Returns the value of one assignment as systemd reads it, or `None` if systemd ignores the line. It knows
+/// no comment after a value, no `export`, and other escapes.
+fn as_systemd_reads(assignment: &str) -> Option<String> {
+    let (_, right) = assignment.split_once('=').filter(|(name, _)| is_name(name.trim_end()))?;
+    let right = right.trim();
+    let within = |quote| right.strip_prefix(quote)?.strip_suffix(quote);
+    if let Some(value) = within('\'') {
+        return Some(value.to_owned());
+    }
+
+    let quoted = within('"');
+    let mut value = String::new();
+    let mut letters = quoted.unwrap_or(right).chars();
+    while let Some(letter) = letters.next() {
+        if letter != '\\' {
+            value.push(letter);
+            continue;
+        }
+        match letters.next() {
+            None | Some('\n') => {}
+            Some(next) if quoted.is_none() || "\"\\`$".contains(next) => value.push(next),
+            Some(next) => value.extend(['\\', next]),
+        }
+    }
+    Some(value)
 }
 
 /// Returns the value in a form that [`parse`] reads back unchanged.
@@ -162,6 +210,21 @@ mod tests {
             ("A=first\n\n  # A=none\nA=last=x", "last=x"),
         ] {
             assert_eq!(parse(line), Ok(Variables::from([("A".to_owned(), value.to_owned())])), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_what_systemd_reads_differently_is_refused_for_it() {
+        for line in
+            ["A=a#b", "A = it's ", r"A='C:\new # one'", r#"A="\"\\\$\d""#, "A='one\ntwo'", "A=", "A=1\r"]
+        {
+            let text = format!("# a comment\n{line}\n");
+            assert_eq!(parse_for_systemd(&text), parse(&text), "{line}");
+        }
+        for line in ["A=a # b", "A='a' # 'b'", "export A=1", r"A=C:\new", "A=a\\", r#"A="a\nb""#, r#"A="\`""#]
+        {
+            let text = format!("# a comment\n{line}\nB=1");
+            assert_eq!(parse_for_systemd(&text), Err((2, SyntaxError::NotForSystemd)), "{line}");
         }
     }
 

@@ -30,6 +30,7 @@ use fogfun_core::value::text::{decode, is_garbled, refuse_line};
 use fogfun_host::programs::interpreter::virtual_environment;
 
 use super::{BinaryOrigin, InstallRoot, PACKAGE_BINARY, UNIT, USER, copy, copy_program, ids, replace, write};
+use crate::cli::application::env_file::parse_for_systemd;
 use crate::cli::commands::state::suspected_renames::{INSTALL_VARIABLE, refusals_in};
 use crate::cli::node::data::{OF_SERVICE, is_step_of_deploy};
 use crate::cli::print;
@@ -52,6 +53,26 @@ const PACKAGES: &str = include_str!("packages.sh");
 const SWITCH: &str = include_str!("switch.sh");
 /// The path and the text of each file of the Python module, each ended by a zero byte.
 const PYTHON_MODULE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/python_module.gz"));
+
+/// Refuses a `--variables` file whose values the service would not get as `deploy.env` means them.
+pub(super) fn check_variables(file: &Path) -> Result<(), String> {
+    let text = read_variables(file)?;
+    // `deploy` passes its own file, or that of an earlier version, which keeps its values.
+    if !is_step_of_deploy() {
+        parse_for_systemd(&text)
+            .map_err(|(line, mistake)| format!("{}:{line}: {mistake}", file.display()))?;
+    }
+    Ok(())
+}
+
+/// Returns the text of the file, because systemd reads only UTF-8.
+fn read_variables(file: &Path) -> Result<String, String> {
+    let bytes = fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+    let text = decode(&bytes);
+    let is_wrong = |line: &str| !line.trim_start().starts_with(['#', ';']) && is_garbled(line);
+    refuse_line(&text, is_wrong).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(text.into_owned())
+}
 
 /// Prepares a version from `folder`, and switches the systemd service to it.
 pub(super) fn install(root: &InstallRoot, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
@@ -169,15 +190,9 @@ impl VersionInstaller<'_> {
         let installed = current(self.root).map(|number| self.path.with_file_name(number.to_string()));
         let kept = installed.map(|version| version.join(VARIABLES)).filter(|file| file.exists());
         let Some(file) = file.or(kept.as_deref()) else { return Ok(()) };
+        let text = read_variables(file)?;
         let failed = |error: io::Error| format!("cannot copy {}: {error}", file.display());
-
-        // systemd reads only UTF-8.
-        let bytes = fs::read(file).map_err(failed)?;
-        let text = decode(&bytes);
-        let is_wrong = |line: &str| !line.trim_start().starts_with(['#', ';']) && is_garbled(line);
-        refuse_line(&text, is_wrong).map_err(|error| format!("{}: {error}", file.display()))?;
-
-        replace(&self.path.join(VARIABLES), 0o600, &|beside| fs::write(beside, &*text)).map_err(failed)
+        replace(&self.path.join(VARIABLES), 0o600, &|beside| fs::write(beside, &text)).map_err(failed)
     }
 
     fn install_packages(&self) -> io::Result<bool> {

@@ -89,6 +89,7 @@ pub(crate) fn install(arguments: &Install, built_in: &EmbeddedModuleYaml) -> Res
         ));
     }
     folder.map(|folder| root.require_application(folder, built_in)).transpose()?;
+    variables.map(folder::check_variables).transpose()?;
 
     // The service must be able to read what pip and npm write.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
