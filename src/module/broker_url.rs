@@ -1,6 +1,10 @@
 //! The URL of a broker: `mqtt://host`, `mqtts://host:port`, `mqtt://[::1]:1883`, `mqtt://[fe80::1%eth0]`,
 //! `wss://host/path`.
 
+use std::net::Ipv6Addr;
+
+use fogfun_core::remote::url::{UrlError, host_and_port};
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct BrokerUrl {
     pub(crate) host: String,
@@ -49,23 +53,11 @@ impl BrokerUrl {
             return wrong("a broker URL must end after the host and port", "remove the rest");
         }
 
-        let (host, port) = split_port(authority)?;
-        let port = match port {
-            None => default_port,
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|port| *port > 0 && text.bytes().all(|byte| byte.is_ascii_digit()))
-                .ok_or_else(|| {
-                    (format!("`{text}` is not a valid port"), "a port is a number from 1 to 65535".to_owned())
-                })?,
-        };
-        let named = !host.is_empty()
-            && !host.contains(|character: char| character.is_whitespace() || character.is_control());
-        if !named {
-            return wrong(&format!("`{host}` is not a valid host"), "write a host name or an IP address");
+        let (host, port) = host_and_port(authority).map_err(|error| explain(authority, &error))?;
+        if authority.starts_with('[') {
+            check_ipv6(authority, &host)?;
         }
-        Ok(Self { host: host.to_owned(), port, tls, web_socket_path })
+        Ok(Self { host, port: port.unwrap_or(default_port), tls, web_socket_path })
     }
 }
 
@@ -95,36 +87,34 @@ fn split_path(rest: &str) -> Result<(&str, Option<String>), (String, String)> {
     Ok((authority, Some(path.to_owned())))
 }
 
-fn split_port(authority: &str) -> Result<(&str, Option<&str>), (String, String)> {
-    let bad_address = || {
-        (
-            format!("`{authority}` is not a valid host and port"),
-            "put an IPv6 address in brackets: `mqtt://[::1]:1883`".to_owned(),
-        )
-    };
-    if let Some(rest) = authority.strip_prefix('[') {
-        let (host, behind) = rest.split_once(']').ok_or_else(bad_address)?;
-        let (address, interface) = host.split_once('%').map_or((host, None), |(a, b)| (a, Some(b)));
-        let address = address.parse::<std::net::Ipv6Addr>().map_err(|_| bad_address())?;
-        let is_named = interface.is_some_and(|name| {
-            !name.is_empty()
-                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-        });
-        if is_named != (address.is_unicast_link_local() || interface.is_some()) {
-            let help = format!("append it to the address: `mqtt://[{address}%eth0]`");
-            return Err((format!("the link-local address `{host}` needs its network interface"), help));
-        }
-        return match behind.strip_prefix(':') {
-            Some(port) => Ok((host, Some(port))),
-            None if behind.is_empty() => Ok((host, None)),
-            None => Err(bad_address()),
-        };
+fn explain(authority: &str, error: &UrlError) -> (String, String) {
+    let of_host = "write a host name or an IP address".to_owned();
+    match error {
+        UrlError::Port(_) => (error.to_string(), "a port is a number from 1 to 65535".to_owned()),
+        UrlError::NoHost => ("`` is not a valid host".to_owned(), of_host),
+        _ if authority.starts_with('[') || authority.matches(':').count() > 1 => bad_address(authority),
+        _ => (error.to_string(), of_host),
     }
-    match authority.split_once(':') {
-        Some((_, port)) if port.contains(':') => Err(bad_address()),
-        Some((host, port)) => Ok((host, Some(port))),
-        None => Ok((authority, None)),
+}
+
+fn check_ipv6(authority: &str, host: &str) -> Result<(), (String, String)> {
+    let (address, interface) = host.split_once('%').map_or((host, None), |(a, b)| (a, Some(b)));
+    let address = address.parse::<Ipv6Addr>().map_err(|_| bad_address(authority))?;
+    let is_named = interface.is_some_and(|name| {
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    });
+    if is_named != (address.is_unicast_link_local() || interface.is_some()) {
+        let help = format!("append it to the address: `mqtt://[{address}%eth0]`");
+        return Err((format!("the link-local address `{host}` needs its network interface"), help));
     }
+    Ok(())
+}
+
+fn bad_address(authority: &str) -> (String, String) {
+    (
+        format!("`{authority}` is not a valid host and port"),
+        "put an IPv6 address in brackets: `mqtt://[::1]:1883`".to_owned(),
+    )
 }
 
 fn wrong<T>(message: &str, help: &str) -> Result<T, (String, String)> {

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use http::uri::Authority;
+
 use super::program::ProgramProcess;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -66,28 +68,9 @@ impl Url {
     fn parse_tcp(tls: bool, rest: &str) -> Result<Self, UrlError> {
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at(end);
-        if authority.contains('@') {
-            return Err(UrlError::Credentials);
-        }
-        let (host, port) = match authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            Some((host, "")) => (host, None),
-            Some((host, port)) => (host, Some(port.strip_prefix(':').ok_or(UrlError::AfterBracket)?)),
-            None => match authority.split_once(':') {
-                Some((host, port)) => (host, Some(port)),
-                None => (authority, None),
-            },
-        };
-        if host.is_empty() {
-            return Err(UrlError::NoHost);
-        }
-        let port = match port.map(str::parse) {
-            None => own_port(tls),
-            Some(Ok(0) | Err(_)) => {
-                return Err(UrlError::Port(port.unwrap_or_default().to_owned()));
-            }
-            Some(Ok(port)) => port,
-        };
-        Ok(Self { tls, server: ServerAddress::Tcp { host: host.to_owned(), port }, path: absolute(path) })
+        let (host, port) = host_and_port(authority)?;
+        let server = ServerAddress::Tcp { host, port: port.unwrap_or(own_port(tls)) };
+        Ok(Self { tls, server, path: absolute(path) })
     }
 
     /// Returns the `host` header. It omits the scheme's default port, and is `localhost` for a UNIX socket.
@@ -112,6 +95,33 @@ impl fmt::Display for Url {
             ServerAddress::Unix { path: socket } => write!(f, "{scheme}+unix://{}{path}", socket.display()),
             ServerAddress::Program(process) => write!(f, "`{process}`"),
         }
+    }
+}
+
+/// Parses the part of a URL between `//` and its path. An IPv6 address loses its brackets.
+pub fn host_and_port(text: &str) -> Result<(String, Option<u16>), UrlError> {
+    if text.contains('@') {
+        return Err(UrlError::Credentials);
+    }
+    let authority = Authority::try_from(text);
+    let host = match authority.as_ref().map(Authority::host) {
+        Ok(host) if !["", "[]"].contains(&host) => host,
+        Err(_) if !text.is_empty() => return Err(UrlError::Host(text.to_owned())),
+        _ => return Err(UrlError::NoHost),
+    };
+
+    // The library takes an invalid port for a missing one.
+    let port = match &text[host.len()..] {
+        "" => None,
+        rest => Some(parse_port(rest.strip_prefix(':').ok_or(UrlError::AfterBracket)?)?),
+    };
+    Ok((host.trim_matches(['[', ']']).to_owned(), port))
+}
+
+fn parse_port(text: &str) -> Result<u16, UrlError> {
+    match text.parse() {
+        Ok(port @ 1..) if !text.starts_with('+') => Ok(port),
+        _ => Err(UrlError::Port(text.to_owned())),
     }
 }
 
@@ -147,6 +157,8 @@ pub enum UrlError {
     AfterBracket,
     #[error("the host is missing")]
     NoHost,
+    #[error("`{0}` is not a valid host")]
+    Host(String),
     #[error("`{0}` is not a valid port")]
     Port(String),
 }
@@ -201,6 +213,9 @@ mod tests {
             "http://x/{name}",
             "http+unix:///run/greeter/statefun",
             "http://[::1]8/",
+            "http://[::1/",
+            "http://x:+80/",
+            "http://a%20b/",
         ] {
             assert!(Url::parse(text).is_err(), "{text}");
         }
