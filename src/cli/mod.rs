@@ -75,14 +75,12 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
 /// Runs the complete command line with the functions of `module`, and returns the exit code for `main`.
 ///
 /// `docs/reference/commands.md` lists the commands.
-#[must_use]
 pub fn run(module: Module) -> ExitCode {
     run_as(BinaryKind::OfUser, module)
 }
 
 /// The `main` of the stock binary.
 #[doc(hidden)]
-#[must_use]
 pub fn run_stock() -> ExitCode {
     run_as(BinaryKind::Stock, Module::new())
 }

@@ -131,9 +131,9 @@ impl RaftMessage {
 #[error("cannot decode a message from that board: check that all boards run the same version")]
 pub struct MalformedMessage;
 
-fn pack(out: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
-    match postcard::to_extend(value, out) {
-        Ok(out) => out,
+fn pack(mut out: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+    match postcard::to_extend(value, &mut out) {
+        Ok(()) => out,
         Err(error) => unreachable!("numbers in memory always encode: {error}"),
     }
 }

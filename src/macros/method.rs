@@ -5,7 +5,7 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Attribute, Error, Expr, FnArg, GenericArgument, Ident, ImplItemFn, LitStr, Pat, PathArguments};
-use syn::{Result, ReturnType, Signature, Type, parse_quote};
+use syn::{ReceiverKind, Result, ReturnType, Signature, Type, parse_quote};
 
 use crate::attributes::{TextAndKeys, YamlKeyArguments, last_name, local, place, stored_name, take};
 
@@ -89,7 +89,7 @@ impl<'a> Method<'a> {
         let class = local("class");
         let name = signature.ident.unraw().to_string();
         let place = place(&signature.ident);
-        let is_mutating = signature.receiver().is_some_and(|receiver| receiver.mutability.is_some());
+        let is_mutating = matches!(receiver_kind(signature), Some(ReceiverKind::Reference(_, _, Some(_))));
         let parameters = self.parameters.iter().map(Parameter::declaration);
         quote! {
             #class.add_method(generated::Method {
@@ -177,13 +177,17 @@ fn input(kind: &str, attribute: &Attribute) -> Result<TokenStream> {
     Ok(quote!(generated::Input { kind: generated::InputKind::#kind, place: #place }))
 }
 
+fn receiver_kind(signature: &Signature) -> Option<&ReceiverKind> {
+    signature.receiver().map(|receiver| &receiver.kind)
+}
+
 fn check_signature(signature: &Signature) -> Result<()> {
     if signature.asyncness.is_some() {
         let text = "a method cannot be `async`: ask a `Service` or a `Task`, and continue in a `#[then]` \
             method";
         return Err(Error::new_spanned(signature.asyncness, text));
     }
-    if signature.receiver().is_none_or(|receiver| receiver.reference.is_none()) {
+    if !matches!(receiver_kind(signature), Some(ReceiverKind::Reference(..))) {
         return Err(Error::new_spanned(&signature.ident, "this method must take `&self` or `&mut self`"));
     }
     if !signature.generics.params.is_empty() {

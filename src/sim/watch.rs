@@ -166,8 +166,8 @@ fn packet_ids_of(value: &[u8]) -> Option<Vec<u16>> {
         decoder.skip().ok()?;
         decoder.skip().ok()?;
         decoder.skip().ok()?;
-        let earlier = decoder.bytes().ok()?.chunks_exact(6);
-        ids.extend(earlier.map(|record| u16::from_be_bytes([record[0], record[1]])));
+        let (earlier, _) = decoder.bytes().ok()?.as_chunks::<6>();
+        ids.extend(earlier.iter().map(|record| u16::from_be_bytes([record[0], record[1]])));
     }
     Some(ids)
 }

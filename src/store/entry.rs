@@ -65,10 +65,10 @@ impl ReplicatedEntry {
                     proven: time.proven,
                 };
                 let bytes = FRAME_HEAD_BYTES_MAX + sections.iter().map(Vec::len).sum::<usize>();
-                let mut payload = match postcard::to_extend(&head, Vec::with_capacity(bytes)) {
-                    Ok(payload) => payload,
-                    Err(error) => unreachable!("numbers in memory always encode: {error}"),
-                };
+                let mut payload = Vec::with_capacity(bytes);
+                if let Err(error) = postcard::to_extend(&head, &mut payload) {
+                    unreachable!("numbers in memory always encode: {error}");
+                }
                 sections.iter().for_each(|piece| payload.extend_from_slice(piece));
                 (Self::FRAME, payload)
             }

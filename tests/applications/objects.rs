@@ -34,7 +34,6 @@ fn main() -> std::process::ExitCode {
     fogfun::run(app.into())
 }
 
-#[expect(clippy::expect_used, reason = "only a test starts this program")]
 fn port() -> u16 {
     std::env::var("PORT").ok().and_then(|port| port.parse().ok()).expect("the test sets PORT")
 }

@@ -63,12 +63,7 @@ fn misbehave(text: &str) -> Result<(), FunctionError> {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     match text {
         "fail" => return Err(FunctionError::new("the fridge is open")),
-        "panic" => {
-            #[expect(clippy::panic, reason = "that is what was asked for")]
-            {
-                panic!("the fridge is on fire")
-            }
-        }
+        "panic" => panic!("the fridge is on fire"),
         "abort" => std::process::abort(),
         "loop" => loop {
             std::hint::spin_loop();

@@ -233,9 +233,9 @@ impl Relay {
             }
         }
         let now = self.now();
-        for place in 0..2 {
-            if self.sessions[place].poll_timeout().is_some_and(|at| at <= now) {
-                self.sessions[place].handle_timeout(now);
+        for session in &mut self.sessions {
+            if session.poll_timeout().is_some_and(|at| at <= now) {
+                session.handle_timeout(now);
             }
         }
         self.drain();

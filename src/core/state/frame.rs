@@ -295,7 +295,7 @@ mod tests {
             let value = value.as_deref();
             let mut bytes = vec![1];
             encode_record(&mut bytes, &key, value);
-            assert_eq!(bytes[1..], postcard::to_allocvec(&(&key[..], value)).unwrap());
+            assert_eq!(bytes[1..], postcard::to_vec(&(&key[..], value)).unwrap());
             let mut records = &bytes[1..];
             assert_eq!(take_record(&mut records), Some((&key[..], value)));
             assert!(records.is_empty());

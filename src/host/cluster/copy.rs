@@ -212,7 +212,7 @@ impl DatabaseCopier {
     }
 
     fn send(&self, board: u64, message: &CopyMessage) {
-        match postcard::to_extend(message, Vec::new()) {
+        match postcard::to_vec(message) {
             Ok(bytes) => (self.emit)(CopyOutput::Send { board, bytes }),
             Err(error) => unreachable!("bytes in memory always encode: {error}"),
         }
@@ -347,7 +347,7 @@ mod tests {
         let mut encoded = Vec::new();
         part.encode(&mut encoded);
         let message = CopyMessage::Part { from_key: Vec::new(), position: Vec::new(), part: encoded };
-        let frame = Bytes::from(postcard::to_extend(&message, Vec::new()).unwrap());
+        let frame = Bytes::from(postcard::to_vec(&message).unwrap());
         jobs.send(CopierInput::Frame { from: 1, frame }).unwrap();
         assert_eq!(
             [asks_after((1, vec![])), asks(&outputs)],

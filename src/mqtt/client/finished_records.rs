@@ -64,7 +64,8 @@ impl FinishedRecords {
     pub(super) fn recover(&mut self, number: u64, value: &AcceptedValue) -> bool {
         let message_id = value.message_id(value.earlier.len() / RECORD_BYTES);
         let record = self.record_of(value.packet_id, ContentFingerprint { hash: value.hash, message_id });
-        let earlier = value.earlier.chunks_exact(RECORD_BYTES).enumerate().filter_map(|(position, bytes)| {
+        let (records, _) = value.earlier.as_chunks::<RECORD_BYTES>();
+        let earlier = records.iter().enumerate().filter_map(|(position, bytes)| {
             let (id, hash) = bytes.split_first_chunk()?;
             let hash = u32::from_be_bytes(hash.try_into().ok()?);
             let message_id = value.message_id(position);
