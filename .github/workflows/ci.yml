@@ -14,7 +14,7 @@ jobs:
   quick:
     runs-on: ubuntu-latest
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:
@@ -26,7 +26,7 @@ jobs:
     needs: quick
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and Docker engines, whose data in /tmp cannot lie on an overlay.
       # They also create control groups with limits, which version 2 allows only below a group without processes or the root.
       options: --privileged --cgroupns=host --init --volume /tmp
@@ -35,5 +35,8 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/run

@@ -34,7 +34,7 @@ jobs:
           - hostile fuzzers mistakes
           - mutants rust-mutants
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and control groups, as those of ci.yml do.
       options: --privileged --cgroupns=host --init --volume /tmp
     steps:
@@ -42,5 +42,8 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/nightly --short ${{ matrix.steps }}

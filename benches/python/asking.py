@@ -84,7 +84,12 @@ def measure_rates(park: Park, rounds: int, questions: int) -> None:
     ids = range(questions // QUESTIONS_PER_ID)
 
     def cpu_seconds() -> float:
-        return sum(map(cpu_seconds_of, [pid for it in park.node.bed.processes for pid in (it.pid, *descendants(it.pid))]))
+        return sum(
+            map(
+                cpu_seconds_of,
+                [pid for it in park.node.bed.processes for pid in (it.pid, *descendants(it.pid))],
+            )
+        )
 
     def measure(peer: str) -> tuple[float, float]:
         """Returns the rate, and the microseconds of CPU time that all processes take for one answer."""

@@ -42,7 +42,9 @@ def start(bed: Bed, kind: str, items: int, port: int, arguments: argparse.Namesp
         process = bed.start(kind, *through, sys.executable, "app.py")
     else:
         program, documents = (arguments.objects, "") if kind == "rust" else (arguments.fogfun, PYTHON)
-        process = Node(bed, program, "node", bed.write("module.yaml", BROKER % port + documents), through=through).process
+        process = Node(
+            bed, program, "node", bed.write("module.yaml", BROKER % port + documents), through=through
+        ).process
     until("it has subscribed", lambda: "machine/+" in (bed.directory / "broker.log").read_text())
     return int(process.pid)
 

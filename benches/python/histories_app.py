@@ -23,7 +23,9 @@ class Sample(NamedTuple):
 
 
 def filled() -> deque[Sample]:
-    return deque((Sample(round(random.uniform(20, 90), 2), round(random.random(), 3)) for _ in range(ITEMS)), ITEMS)
+    return deque(
+        (Sample(round(random.uniform(20, 90), 2), round(random.random(), 3)) for _ in range(ITEMS)), ITEMS
+    )
 
 
 def subscribed(on_record: Any) -> Any:

@@ -6,5 +6,5 @@ sources: the clock, the user, the umask and the builder's directories have no in
 
 import sys
 
-if sys.version_info < (3, 9):
-    sys.exit("Building FogFun needs Python 3.9 or newer. Python 3.8 can install the wheel of a release")
+if sys.version_info < (3, 11):
+    sys.exit("Building FogFun needs Python 3.11 or newer")

@@ -1,6 +1,6 @@
 """The build backend (PEP 517) through which pip, pipx and uv install FogFun from its sources.
 
-It compiles the binary for this machine, and packs it like the wheel of a release. Needs Python 3.9.
+It compiles the binary for this machine, and packs it like the wheel of a release.
 An editable wheel (PEP 660) has the unoptimised binary of `cargo run`, and uses the clone's Python module.
 """
 

@@ -57,7 +57,9 @@ def load_model(name: str) -> list[tuple[float, float]]:
 
 
 def is_unusual(model: list[tuple[float, float]], sample: Sample) -> bool:
-    return any(abs(value - mean) > UNUSUAL_DEVIATIONS * spread for value, (mean, spread) in zip(sample, model))
+    return any(
+        abs(value - mean) > UNUSUAL_DEVIATIONS * spread for value, (mean, spread) in zip(sample, model)
+    )
 
 
 class Machine(Function, app=app):

@@ -4,6 +4,7 @@
 # .dockerignore keeps secret files out of the image. Mount each one: -v "$PWD/NAME:/etc/fogfun/NAME:ro"
 # FOGFUN is a release's fogfun-*.oci.tar: see docs/reference/install.md in FogFun's repository.
 ARG FOGFUN=fogfun:latest
+# Later images of Node.js do not exist for a board with a 32-bit system.
 ARG BASE=node:22-slim
 FROM $FOGFUN AS fogfun
 FROM $BASE

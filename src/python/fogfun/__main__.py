@@ -111,8 +111,6 @@ def _remedy(error: Exception) -> str:
     *_, (frame, number) = traceback.walk_tb(error.__traceback__)
     if "on" in frame.f_locals and "@on(" in linecache.getline(frame.f_code.co_filename, number):
         return "\nThe class's own `on` hides the decorator `on`: rename it, for example to `is_on`."
-    if sys.version_info < (3, 10) and "operand type(s) for |" in str(error):
-        return "\nIn this Python, begin the file with `from __future__ import annotations`."
     if _is_of_device(error):
         return (
             "\nOpen a pin or a port in a method, not at the top level: FogFun also imports this file while"

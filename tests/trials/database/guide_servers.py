@@ -103,7 +103,9 @@ def try_server(
     server.run(pages.block(PAGE, heading, "sql", 1))
     with Bed() as own_bed:
         host = ["nsenter", "--net=/run/netns/board0"]
-        try_new_customers(Garage(own_bed, program, code_with_lookup_at_server(heading), variables, host), server.run)
+        try_new_customers(
+            Garage(own_bed, program, code_with_lookup_at_server(heading), variables, host), server.run
+        )
     server.run("DELETE FROM events")
 
     garage = start_garage(bed, program, heading, variables, board=0)

@@ -41,7 +41,9 @@ class Carts:
         # One client's queue of QoS 2 has room for this many records.
         for start in range(0, len(lines), 900):
             text = "\n".join(lines[start : start + 900])
-            subprocess.run(["mosquitto_pub", *self.client, "-t", "carts", "-l"], input=text.encode(), check=True)
+            subprocess.run(
+                ["mosquitto_pub", *self.client, "-t", "carts", "-l"], input=text.encode(), check=True
+            )
 
     def bills(self) -> list[str]:
         return (self.bed.directory / "bills.log").read_text().split("\n")[1:-1]

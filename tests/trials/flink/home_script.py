@@ -166,7 +166,12 @@ def move_and_continue(twins: Twins, move: Callable[[], None]) -> None:
     end_sessions(twins)
 
     check_timers(twins)
-    for awaited in ("said/clock tick", "said/staying served:", "said/leaving stayed", "guest/staying/here false"):
+    for awaited in (
+        "said/clock tick",
+        "said/staying served:",
+        "said/leaving stayed",
+        "guest/staying/here false",
+    ):
         twins.expect(awaited)
     twins.restart(lambda: None)
     twins.expect("said/boot started", 4)

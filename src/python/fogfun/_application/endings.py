@@ -230,7 +230,7 @@ def _take_own_messages(context: CallContext) -> list[Any]:
         sent = None if isinstance(effect, bytes) else effect[1]
         if not isinstance(sent, Message) or sent.value_typename() not in (WINDOWS_MESSAGE, CONTINUATION):
             others.append(effect)
-        elif sent.value_typename() == CONTINUATION or sent.raw_value().endswith(b"}}"):
+        elif sent.value_typename() == CONTINUATION or (sent.raw_value() or b"").endswith(b"}}"):
             taken.append((sent.value_typename(), True, sent.raw_value()))
     context.sent[:] = others
     return taken
@@ -256,9 +256,9 @@ def _drop_effects_on_id(members: Members, context: CallContext, ended: Ended) ->
                 target = [part.decode() for _, part in fields(parts.get(2, b""))]
                 if token.startswith(TOKEN_PREFIX):
                     has_asked |= bool(target)
-                elif target == [own.namespace, own.name, own.id]:
-                    break
-                elif not target and not token.startswith(f"{own.typename}>"):
+                elif target == [own.namespace, own.name, own.id] or (
+                    not target and not token.startswith(f"{own.typename}>")
+                ):
                     break
         else:
             kept.append(effect)

@@ -202,7 +202,11 @@ class StoredField:
             UNUSED.reset(outer)
 
     def assign(self, instance: Any, value: Any) -> None:
-        if self._maxlen is not None and isinstance(value, (list, deque)) and not getattr(value, "maxlen", None):
+        if (
+            self._maxlen is not None
+            and isinstance(value, (list, deque))
+            and not getattr(value, "maxlen", None)
+        ):
             value = deque(value, self._maxlen)
 
         if value is None and self.none_clears:

@@ -67,7 +67,9 @@ MEMORY = Memory(_BYTES_MAX)
 
 
 def has_constant_items(codec: Codec) -> bool:
-    return codec.description in ("a list", "a deque") and not codec.is_optional and _is_constant(codec.shape[1])
+    return (
+        codec.description in ("a list", "a deque") and not codec.is_optional and _is_constant(codec.shape[1])
+    )
 
 
 def _is_constant(shape: Shape) -> bool:

@@ -104,7 +104,9 @@ class Codecs(ABC):
             variables = getattr(kind, "__parameters__", ())
             return self._of_dataclass(kind, self._bind(variables, arguments, bound))
         if getattr(kind, "__bases__", ())[:1] == (tuple,) and own_annotations(kind):
-            return self._of_named_tuple(kind, self._bind(getattr(kind, "__parameters__", ()), arguments, bound))
+            return self._of_named_tuple(
+                kind, self._bind(getattr(kind, "__parameters__", ()), arguments, bound)
+            )
         return self._of_class(hint)
 
     def _bind(self, variables: tuple[Any, ...], arguments: tuple[Any, ...], bound: Bound) -> Bound:
@@ -200,8 +202,9 @@ class Codecs(ABC):
             return self._of_choice({it.value: it for it in members})._replace(shape=("enum", *meanings))
         if codec := self._of_scalar(cls):
             return codec
-        if cls is getattr(sys.modules.get("uuid"), "UUID", ...):
-            return spelled(cls, str, lambda plain: cls(str.strip(plain)), str)._replace(shape=("Uuid",))
+        uuid: Any = getattr(sys.modules.get("uuid"), "UUID", ...)
+        if cls is uuid:
+            return spelled(uuid, str, lambda plain: uuid(str.strip(plain)), str)._replace(shape=("Uuid",))
         if is_model(cls):
             return self.of(ModelType(cls, (cls,)))
         if cls is type(None):
@@ -210,7 +213,11 @@ class Codecs(ABC):
                 " field, or begin the file with `from __future__ import annotations`"
             )
         name = getattr(cls, "__name__", cls)
-        remedy = _AS_BYTES if name in ("ndarray", "NDArray", "array") else "use a dataclass, a list or a dictionary"
+        remedy = (
+            _AS_BYTES
+            if name in ("ndarray", "NDArray", "array")
+            else "use a dataclass, a list or a dictionary"
+        )
         raise TypeError(f"a `{name}` cannot be stored or sent: {remedy}")
 
     def _of_model(self, model: ModelType) -> Codec:

@@ -14,9 +14,7 @@ def own_annotations(cls: type) -> dict[str, Any]:
     """Leaves out the annotations of base classes."""
     if sys.version_info >= (3, 14) and getattr(cls, "__annotate__", None):
         return _deferred(cls)
-    if sys.version_info >= (3, 10):
-        return inspect.get_annotations(cls)
-    return dict(vars(cls).get("__annotations__", {}))
+    return inspect.get_annotations(cls)
 
 
 def signature(function: Any) -> inspect.Signature:
@@ -65,7 +63,7 @@ def evaluate(annotation: Any, names: dict[str, Any]) -> Any:
 
 
 class _Unions(ast.NodeTransformer):
-    """Rewrites `int | None`, which Python 3.9 cannot evaluate."""
+    """Rewrites `"Room" | None`, because Python cannot evaluate a union with a quoted name."""
 
     def visit_BinOp(self, node: ast.BinOp) -> ast.AST:
         self.generic_visit(node)

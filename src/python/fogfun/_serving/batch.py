@@ -196,7 +196,7 @@ class Handler:
                 # Written past `__setattr__`, which an exception may forbid.
                 vars(error)[FAILED_TICK] = _tick_note(function, context.headers)
                 says_more_than_failure = handled > 0 or isinstance(error, Reject)
-                if extension.takes_failure or extension.takes_partial_reply and says_more_than_failure:
+                if extension.takes_failure or (extension.takes_partial_reply and says_more_than_failure):
                     times = _times(elapsed_us) if by_message else b""
                     notes = _notes(typename, skipped, handled)
                     stop = _stop(handled, error, extension)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import importlib
 import io
 import struct
 from datetime import datetime, timedelta, timezone, tzinfo
 from datetime import time as TimeOfDay
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 
 class Zone(NamedTuple):
@@ -70,24 +69,17 @@ def _with_next_date(time: TimeOfDay, now: datetime) -> datetime:
 @lru_cache(maxsize=16)
 def _load(zone: Zone) -> tzinfo:
     """Prefers the system's file, as the node does."""
-    zone_info = _zone_info_class(zone.name)
+    # Only an application with a zone pays for this import.
+    from zoneinfo import ZoneInfo
+
     try:
-        loaded: tzinfo = zone_info(zone.name)
+        loaded: tzinfo = ZoneInfo(zone.name)
     except (KeyError, OSError, ValueError):
         if not zone.rules:
             raise
         file = zone.rules if zone.rules.startswith(b"TZif") else _file_with_rule(zone.rules)
-        loaded = zone_info.from_file(io.BytesIO(file), key=zone.name)
+        loaded = ZoneInfo.from_file(io.BytesIO(file), key=zone.name)
     return loaded
-
-
-def _zone_info_class(name: str) -> Any:
-    for module in ("zoneinfo", "backports.zoneinfo"):
-        try:
-            return importlib.import_module(module).ZoneInfo
-        except ImportError:
-            continue
-    raise RuntimeError(f"the time zone {name} needs Python 3.9, or `pip install backports.zoneinfo`")
 
 
 def _file_with_rule(rule: bytes) -> bytes:

@@ -1,4 +1,7 @@
-"""A process of the command `fogfun` that has read module.yaml. src/cli/commands/check/harness.rs is the other end."""
+"""A process of the command `fogfun` that has read module.yaml.
+
+src/cli/commands/check/harness.rs is the other end.
+"""
 
 from __future__ import annotations
 

@@ -91,7 +91,9 @@ class Incoming(NamedTuple):
 
 def entries_for(module: Module, topic: str, broker: str | None) -> list[int]:
     """Returns the positions of the module's topics that get a test's record. There must be one."""
-    matching = [at for at, entry in enumerate(module.topics) if match_topic(entry["topic"], topic) is not None]
+    matching = [
+        at for at, entry in enumerate(module.topics) if match_topic(entry["topic"], topic) is not None
+    ]
     if not matching:
         filters = [entry["topic"] for entry in module.topics]
         raise ValueError(f"no ingress subscribes to `{topic}`; the application has {filters}")
@@ -104,7 +106,9 @@ def entries_for(module: Module, topic: str, broker: str | None) -> list[int]:
 def returning(result: Any) -> Incoming:
     """Returns a result, as `Module.judge` describes it, as the record that a subscriber gets."""
     payload = base64.b64decode(result["payload"])
-    return Incoming(result["topic"], payload, None, retained=False, queued=False, properties=result["properties"])
+    return Incoming(
+        result["topic"], payload, None, retained=False, queued=False, properties=result["properties"]
+    )
 
 
 def route(module: Module, record: Incoming, entries: list[int]) -> Iterator[RoutedRecord]:

@@ -201,8 +201,7 @@ class RequestsAndMessages(unittest.TestCase):
         ]
         [ingress] = documents("http.v1/ingress", REQUEST)
         self.assertEqual(ingress[:-1], expected)
-        # For a decorator without parentheses, Python 3.9 reports the line of the `def`.
-        self.assertRegex(ingress[-1], "^    - home/meter/take  # support.py:[67]$")
+        self.assertRegex(ingress[-1], "^    - home/meter/take  # support.py:6$")
 
     def test_a_parameter_that_cannot_be_filled_is_found_before_the_first_call(self) -> None:
         for decorator in [REQUEST, MESSAGE]:

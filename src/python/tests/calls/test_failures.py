@@ -52,7 +52,9 @@ class Failures(unittest.TestCase):
 
     def test_a_traceback_has_the_frames_of_a_cause_but_neither_its_message_nor_its_code(self) -> None:
         traceback = failure(PRICES, "login", "secret").traceback.decode()
-        self.assertRegex(traceback, r"(?s)in price\nKeyError\n.*in login\n    raise ValueError.*\nValueError$")
+        self.assertRegex(
+            traceback, r"(?s)in price\nKeyError\n.*in login\n    raise ValueError.*\nValueError$"
+        )
         self.assertNotRegex(traceback, r"secret|-token|\[key\]")
 
     def test_a_long_traceback_is_cut_in_the_middle(self) -> None:

@@ -145,8 +145,9 @@ class Results(unittest.TestCase):
             "self.out({'has': stock.has()})",
             "return stock.has()",
         ]:
-            with self.subTest(statement), self.assertRaisesRegex(
-                TypeError, r"Stock\.\w+ has no result.*self.ask"
+            with (
+                self.subTest(statement),
+                self.assertRaisesRegex(TypeError, r"Stock\.\w+ has no result.*self.ask"),
             ):
                 self.place(statement)
 

@@ -186,7 +186,8 @@ class Charger(Function, app=app):
     def plug(self):
         self.ask(self.lookup, "a", timeout=60).then(self.found)
     def found(self, rows: Union[List[Row], Failed]):
-        self.seen = rows.reason if isinstance(rows, Failed) else f"{type(rows[0].value).__name__} {rows[0].value}"
+        value = None if isinstance(rows, Failed) else rows[0].value
+        self.seen = rows.reason if isinstance(rows, Failed) else f"{type(value).__name__} {value}"
 app.Row = Row
 """
 

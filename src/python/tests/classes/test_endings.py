@@ -129,7 +129,9 @@ class Endings(unittest.TestCase):
 
         shop.reload(load(SHOP, (PRICED, f"self.state(self.note)\n        {PRICED}")))
         shop.retry()
-        self.assertEqual((shop.on("state")[-1], shop.on("bill"), shop.stored()), ("Ada", [2], ["cents", "note"]))
+        self.assertEqual(
+            (shop.on("state")[-1], shop.on("bill"), shop.stored()), ("Ada", [2], ["cents", "note"])
+        )
 
     def test_e4_sessions_beyond_the_room_are_dead_letters_whose_retry_bills_them(self) -> None:
         records = [f"note {'x' * 60_000}", *["add 1"] * 120, "end"] * 8
@@ -194,9 +196,11 @@ class Endings(unittest.TestCase):
     def test_e7_beside_an_older_board_nothing_new_is_stored_or_sent(self) -> None:
         extension = _harness._extension
         shop = Shop(("self.add(int(hour.sum))", "self.cents += int(hour.sum)"))
-        with mock.patch.object(_harness, "_extension", lambda *all: extension(*all)[:-1] + b"\x00"):
-            with mock.patch.object(shop, "_enqueue", wraps=shop._enqueue) as enqueue:
-                self.assertEqual(shop.play(["use 2", "slow", "end", "use 3", "end"]), [2, 3])
+        with (
+            mock.patch.object(_harness, "_extension", lambda *all: extension(*all)[:-1] + b"\x00"),
+            mock.patch.object(shop, "_enqueue", wraps=shop._enqueue) as enqueue,
+        ):
+            self.assertEqual(shop.play(["use 2", "slow", "end", "use 3", "end"]), [2, 3])
         sent = [message.value_typename() for call in enqueue.call_args_list for message in call.args[0]]
         self.assertEqual((ENDED_TYPE in sent, shop.stored()), (False, []))
 

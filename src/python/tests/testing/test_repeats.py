@@ -156,8 +156,9 @@ class Mistakes(unittest.TestCase):
 
     def test_a_payload_that_is_not_json_is_refused(self) -> None:
         for annotation in ("int", "str", "bytes"):
-            with self.subTest(annotation), self.assertRaisesRegex(
-                DeclarationError, ":6: .* `\\*` before `cents`"
+            with (
+                self.subTest(annotation),
+                self.assertRaisesRegex(DeclarationError, ":6: .* `\\*` before `cents`"),
             ):
                 Harness(load(TILL, ("*, cents: int", f"cents: {annotation}")))
 
