@@ -39,6 +39,11 @@ pub fn only_skipping(status: &Status) -> Option<String> {
     collect(status).iter().find(|method| skips_all(method)).map(title)
 }
 
+/// Returns why each of those methods has skipped its last record.
+pub fn skip_reasons(status: &Status) -> Vec<String> {
+    collect(status).into_iter().filter(skips_all).filter_map(|method| method.skip_reason).collect()
+}
+
 pub(crate) fn collect(status: &Status) -> Vec<MethodStatus> {
     joined(status.workers.iter().flat_map(|worker| &worker.endpoints))
 }

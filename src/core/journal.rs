@@ -92,6 +92,9 @@ pub struct RecordedCall {
     /// Only the first failure at a site has it, in each segment.
     #[n(15)]
     pub traceback: Option<String>,
+    /// Set if no function was called, because an operator has edited a state directly. A replay ignores it.
+    #[n(16)]
+    pub is_edit: Option<bool>,
 }
 
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
@@ -310,22 +313,28 @@ impl RecordedCall {
         refusal: RecordRefusal,
         reason: &str,
     ) -> Self {
+        let outcome = RecordedOutcome::Failed(reason.to_owned());
+        Self { refusal: Some(refusal), ..Self::new(address, record, unix_us, outcome) }
+    }
+
+    pub fn new(address: Address, message: Envelope, unix_us: u64, outcome: RecordedOutcome) -> Self {
         Self {
             address,
-            messages: vec![record],
+            messages: vec![message],
             is_timer: false,
             unix_us: vec![unix_us],
             took_us: None,
             attempt: 1,
-            outcome: RecordedOutcome::Failed(reason.to_owned()),
+            outcome,
             skipped: None,
-            refusal: Some(refusal),
+            refusal: None,
             unread: None,
             id: None,
             is_rare: None,
             detail: None,
             site: None,
             traceback: None,
+            is_edit: None,
         }
     }
 

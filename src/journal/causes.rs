@@ -11,6 +11,7 @@ use fogfun_core::journal::{JournalEntry, JournalEvent, RecordedCall};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::CallId;
 use fogfun_core::value::Address;
+use fogfun_core::value::question::ANSWER_TYPENAME;
 
 use super::block::{Block, COMMIT_MS_MAX};
 
@@ -69,9 +70,13 @@ impl CauseSearch {
         let [message] = &call.messages[..] else { return };
         let Some(id) = message.cause.filter(|_| !chains.is_empty()) else { return };
 
-        // The answer of an egress is caused by the call that asked.
         let is_function = |caller: &&Address| ![REPLY_TYPE, CONNECTOR_TYPE].contains(caller.function_type());
         let sender = message.caller.as_ref().filter(is_function).unwrap_or(&call.address);
+
+        // An answer that no recorded call has sent, such as a failure's, is caused by the call that asked.
+        if message.value.typename == ANSWER_TYPENAME && sender.id() != call.address.id() {
+            self.wanted.entry((id, call.address.id().to_owned())).or_default().extend(&chains);
+        }
         self.wanted.entry((id, sender.id().to_owned())).or_default().extend(chains);
     }
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::ended;
+use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::{
     AdminValue, CallEntry, ChangeEntry, ExpiryEntry, FieldChange, SentEntry, questions, windows,
@@ -139,6 +140,8 @@ impl CallFormatter {
                     payload: published.as_ref().map(|(_, payload)| self.value("", payload)),
                 });
             }
+            // These tokens name no timer, but tell the node that the object is removed.
+            RecordedEffect::Cancel(token) if [FORGET_TOKEN, END_TOKEN].contains(&token.as_str()) => {}
             RecordedEffect::Cancel(token) if shown.cancelled.len() < SHOWN_MAX => {
                 shown.cancelled.push(token.clone())
             }

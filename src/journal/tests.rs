@@ -46,6 +46,7 @@ fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Reco
         detail: None,
         site: None,
         traceback: None,
+        is_edit: None,
     };
     let mut bytes = Vec::new();
     JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: JournalEvent::Call(call) }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use fogfun_advice::health::{HealthReport, Problem, judge, results_waiting};
+use fogfun_advice::methods::skip_reasons;
 use fogfun_advice::processes::servers;
 use fogfun_advice::sites;
 use fogfun_core::admin::BUCKET_BOUNDS_US;
@@ -135,6 +136,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "results_count": results_waiting(status),
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
         "quiet_letters": quiet_letters::summarise(status, *clock),
+        "skip_reasons": skip_reasons(status),
         "is_on_flink": status.is_on_flink(),
         "is_dry_run": is_dry_run,
         "card": {

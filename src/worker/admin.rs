@@ -359,8 +359,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let has_room = self.lifecycle.is_offline() || self.fits(0);
         let mut deletes = EntriesToDelete::default();
         let mut is_complete = true;
-        let states = &mut self.instances.at(index).states;
         if change == Change::Clear {
+            let states = &mut self.instances.at(index).states;
             // A small state can be deleted even while memory is full.
             let bytes_max =
                 if has_room { self.account.clear_bytes_max() / 2 } else { self.account.page_bytes() };
@@ -368,10 +368,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 states.prepare_clear(&address, self.storage.states(), name, &mut deletes, bytes_max)?;
         }
 
+        let mutation = Mutation { name: name.into(), change };
+        if is_complete {
+            self.context(now, index).0.record_edit(&mutation);
+        }
+
+        let states = &mut self.instances.at(index).states;
         self.epochs.add_dirty(deletes.bytes);
         states.delete(&address, deletes);
         if is_complete {
-            let mutation = Mutation { name: name.into(), change };
             let bytes_max = self.config.limits.sizes.value_bytes;
             self.large_states.note_change(now, &address, &mutation, bytes_max, &mut self.outputs);
             self.large_states.note_total(now, &address, None, &mut self.outputs);

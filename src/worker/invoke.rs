@@ -495,7 +495,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let wait_ms = wait.as_millis();
         let reason = format!("attempt {failures}: {error}; retrying in {wait_ms} ms");
         self.outputs.event(AlarmKind::InvocationFailed, EventText::from_address(&address, &reason));
-        self.on_failing_message(now, at, &error.to_string());
+        self.on_failing_message(now, at, &failure);
     }
 
     pub(crate) fn retry_after(&mut self, now: Instant, at: InstanceIndex, wait: Duration) {
@@ -579,7 +579,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) {
         self.epochs.mark_deferrable(now);
         let DeadLetterReason { kind, failure: reason } = reason;
-        if self.reject_question(now, target.key_group(), target, &letter, &reason.to_string()) {
+        if self.reject_question(now, target.key_group(), target, &letter, &reason) {
             return;
         }
 

@@ -12,6 +12,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -213,14 +214,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Notes the error of an address's first message in the requests that wait behind it, and sets that
     /// message aside if the operator has ordered that.
-    pub(super) fn on_failing_message(&mut self, now: Instant, index: InstanceIndex, error: &str) {
+    pub(super) fn on_failing_message(&mut self, now: Instant, index: InstanceIndex, error: &Failure) {
         let Instance { address, mailbox, .. } = self.instances.at(index);
         let Some(first) = mailbox.first_arrival() else { return };
 
         let mut is_set_aside = false;
         let messages = self.open_requests.0.iter_mut().flat_map(|request| &mut request.messages);
         for message in messages.filter(|message| message.address == *address && message.arrival > first) {
-            message.earlier_error = Some(error.chars().take(ERROR_CHARS_MAX).collect());
+            message.earlier_error = Some(error.to_string().chars().take(ERROR_CHARS_MAX).collect());
             is_set_aside |= message.sets_failures_aside;
         }
 

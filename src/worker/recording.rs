@@ -42,6 +42,9 @@ enum CallSizeVerdict {
     TooLarge,
 }
 
+/// What `why` shows as the message of a direct edit.
+const EDIT: &str = "a direct edit";
+
 /// Which calls of an address the journal takes at present.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RecordedCalls {
@@ -172,6 +175,23 @@ impl<B: BaseRead> CallContext<'_, B> {
         }
     }
 
+    /// Records an operator's direct edit of a state. Call it before the edit is applied.
+    pub(super) fn record_edit(&mut self, mutation: &Mutation) {
+        let mut effects = Effects::default();
+        effects.mutations.push(mutation.clone());
+        let is_too_large = effects.value_bytes_max() > VALUE_BYTES_DEFAULT;
+        if !self.journal.is_enabled() || self.journal.is_full() || is_too_large {
+            return;
+        }
+
+        let unix_ms = self.unix_ms();
+        let outcome = RecordedOutcome::Applied(self.effects_of(&effects, &[]));
+        let message = Envelope::new(None, EDIT.into(), None);
+        let call = RecordedCall::new(self.instance().address.clone(), message, unix_ms * 1000, outcome);
+        let call = RecordedCall { is_rare: Some(true), is_edit: Some(true), ..call };
+        self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
+    }
+
     #[inline]
     fn sort_of(&mut self, effects: &Effects) -> CallSort {
         CallSort::of_call(self.instance().address.function_type(), effects)
@@ -284,6 +304,7 @@ impl<B: BaseRead> CallContext<'_, B> {
             detail: None,
             site: None,
             traceback: None,
+            is_edit: None,
         })
     }
 

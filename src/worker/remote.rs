@@ -471,7 +471,7 @@ impl RemoteCalls {
 
     /// The error that the function returned for the address's first message, when that message was sent
     /// alone.
-    pub(super) fn error_of(&self, index: InstanceIndex) -> Option<String> {
+    pub(super) fn error_of(&self, index: InstanceIndex) -> Option<Failure> {
         self.calls.get(index).filter(|batch| batch.probe.is_none())?.history.error.clone()
     }
 

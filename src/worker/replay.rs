@@ -187,7 +187,11 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             {
                 self.on_refused(&entry, call)?;
             }
-            JournalEvent::Call(RecordedCall { outcome: RecordedOutcome::Failed(_), .. })
+            // The next baseline has the result of an edit.
+            JournalEvent::Call(
+                RecordedCall { outcome: RecordedOutcome::Failed(_), .. }
+                | RecordedCall { is_edit: Some(_), .. },
+            )
             | JournalEvent::Gap(_) => {}
             JournalEvent::Call(call) if self.has_begun => self.on_call(now_ms, &call)?,
             JournalEvent::Call(call) => self.pass_over(now_ms, &call),
@@ -199,7 +203,7 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
         if self.has_begun || gap.until_unix_ms > self.start_unix_ms {
             match entry.address() {
                 Some(address) => self.report.busy.push_once(address),
-                None => self.report.gaps.push((entry.unix_ms, gap.clone())),
+                None => self.report.gaps.push_gap(entry.unix_ms, gap),
             }
             self.shell.record(entry);
         }

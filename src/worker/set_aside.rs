@@ -66,16 +66,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// The error of an address's first message, if its function has failed on that message.
-    pub(super) fn error_of_first(&self, index: InstanceIndex) -> Option<String> {
+    pub(super) fn error_of_first(&self, index: InstanceIndex) -> Option<Failure> {
         if self.remote.calls().get(index).is_some() {
             return self.remote.error_of(index);
         }
         let has_failed = self.instances.peek(index)?.failures > 0;
-        has_failed.then(|| ERROR_NOT_KEPT.to_owned())
+        has_failed.then(|| Failure::new(ERROR_NOT_KEPT))
     }
 
     /// Makes an address's first message a dead letter if it waits for a retry, and returns whether it did.
-    pub(super) fn set_first_aside(&mut self, now: Instant, index: InstanceIndex, error: &str) -> bool {
+    pub(super) fn set_first_aside(&mut self, now: Instant, index: InstanceIndex, error: &Failure) -> bool {
         let Instance { address, mailbox, group, .. } = self.instances.at(index);
         let is_possible = self.dead_letters.has_room(address.function_type())
             && self.storage.check_sound(*group)
@@ -91,7 +91,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         } else {
             offload.abandon(index, context.instances);
         }
-        self.give_up(now, index, Failure::new(error));
+        self.give_up(now, index, error.clone());
         true
     }
 }

@@ -53,6 +53,16 @@ class Order(Function, app=app):
         return self.ask_all([self.hold] * 1001, timeout=600).then(self.held)
     def held(self, answers: List[str | Failed]) -> str:
         return 'held'
+    @on_request
+    def stumble(self, _: str):
+        return self.ask(self.lose, timeout=600).then(self.told)
+    @on_request
+    def fumble(self, _: str):
+        self.lose()
+    def lose(self) -> str:
+        return {'a': 'secret'}['b']
+    def told(self, answer: str | Failed):
+        return answer.reason
 RUNS = []
 ";
 
@@ -204,6 +214,27 @@ fn status_reports_an_asked_class_that_has_reached_the_limit_on_its_questions() {
     let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("The questions of one call count, as do those of `ask_all`"), "{status}");
     assert!(words.contains("reached FogFun's limit") && !words.contains("Fix the service"), "{status}");
+}
+
+#[test]
+fn only_the_operator_learns_the_line_at_which_an_asked_method_raises() {
+    let Some((stage, _bank)) = with_bank() else { return };
+    assert_eq!(stage.ask("order/a/stumble", "-"), "KeyError: 'b'");
+    assert!(stage.says(&["status"]).contains("lose:"));
+}
+
+#[test]
+fn a_message_that_the_operator_sets_aside_keeps_the_site_of_its_failure() {
+    let Some((stage, _bank)) = with_bank() else { return };
+    stage.send("order/a/fumble", "-");
+    wait_until("it is a dead letter", WAIT_MAX, || {
+        stage.says(&["dlq", "add", "home/order"]);
+        !stage.node.dead_letters().is_empty()
+    });
+
+    let status = fogfun::admin::Status::from(stage.node.status().0);
+    let failure = status.dead_letters().find_map(|group| group.newest.clone()?.failure).unwrap();
+    assert_eq!((failure.cause.as_str(), failure.site.is_some()), ("KeyError: 'b'", true));
 }
 
 #[test]

@@ -252,6 +252,8 @@ fn where_there_are_users_only_they_come_in() {
     assert!(passwd.wait().unwrap().success());
     let refused = visitors.ask("GET", "/v1/now", &[], "");
     assert!(refused.status == 401 && refused.head.contains("www-authenticate: Basic"), "{refused:?}");
+    let of_script = visitors.ask_as_stranger("GET", "/v1/now", &["x-requested-with: fetch"]);
+    assert!(of_script.status == 401 && !of_script.head.contains("www-authenticate"), "{of_script:?}");
     let with = |credentials: &str| {
         let encoded = BASE64_STANDARD.encode(credentials.as_bytes());
         let answer = visitors.ask("GET", "/v1/me", &[&format!("authorization: Basic {encoded}")], "");

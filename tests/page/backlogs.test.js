@@ -78,6 +78,19 @@ promise("one mistake is one group, which leads to its traceback without the mess
     estate.run(["dlq", "drop", "--type", "estate/badge", "--yes"]);
 });
 
+promise("a direct edit behind a busy object is its field's last change", async () => {
+    estate.publish("well/busy", "1");
+    await until(async () => await estate.stored("well/busy/litres") === "1");
+    fs.writeFileSync(estate.lock, "");
+    try {
+        estate.publish("well/busy", "2");
+        estate.run(["state", "set", "estate/well", "busy", "litres", "50"]);
+        assert.match(estate.run(["why", "estate/well", "busy"]), /a direct edit.*\n.*litres: 1 → 50/);
+    } finally {
+        fs.rmSync(estate.lock);
+    }
+});
+
 promise("a double click drops one dead letter", async ({ page, open, sees, button }) => {
     await failAtGate("north", numbered("badge-", 5));
     await open("letters");

@@ -28,6 +28,12 @@ promise("skipped records lead to their reason and their retry, which leaves dead
     await sees("5 records sent again");
 });
 
+promise("a method that only skips records shows the reason, although they are not kept", async ({ open, sees }) => {
+    estate.publish("sensors", '{"id": "new", "levle": 1}');
+    await open("now");
+    await sees(/Sensor.measured needs level/);
+});
+
 promise("a window has its figures first and local times, and a far timer has its year", async ({ page, open, sees }) => {
     estate.publish("boiler/cellar", "60", "70");
     await open("ids/estate/boiler/cellar");

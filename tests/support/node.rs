@@ -365,9 +365,7 @@ pub fn example(name: &str) -> PathBuf {
         return Path::new(&ready).join(name);
     }
     static BUILT: OnceLock<std::sync::Mutex<Vec<String>>> = OnceLock::new();
-    // target/<profile>/deps/<this test>
-    let this = std::env::current_exe().unwrap();
-    let profile = this.parent().and_then(Path::parent).unwrap();
+    let profile = Path::new(env!("CARGO_BIN_EXE_fogfun")).parent().unwrap();
     let mut built = BUILT.get_or_init(Default::default).lock().unwrap();
     if !built.iter().any(|known| known == name) {
         let mut command = tool(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

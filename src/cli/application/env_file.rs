@@ -34,10 +34,12 @@ pub(crate) enum SyntaxError {
     #[error("this line is not UTF-8: {SAVE_AS_UTF_8}")]
     Encoding,
     #[error(
-        "systemd would read this line differently: write NAME='value', without `export`, and give a comment \
-         a line of its own"
+        "systemd would read this line differently: put a value with a backslash in single quotes, give a \
+         comment a line of its own, and leave out `export`"
     )]
     NotForSystemd,
+    #[error("systemd would take the next line for a part of this comment: remove the backslash at its end")]
+    ContinuedComment,
 }
 
 /// Reads the variables from the file at `path`. A missing file counts as empty.
@@ -52,19 +54,21 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
 
 /// Parses `NAME=value` lines. An error has the number of the line on which the faulty assignment begins.
 pub(crate) fn parse(text: &str) -> Result<Variables, (usize, SyntaxError)> {
-    parse_with(text, |_, _| true)
+    parse_for(Reader::Deploy, text)
 }
 
 /// Like [`parse`], but refuses what systemd would read differently in an `EnvironmentFile`.
 pub(crate) fn parse_for_systemd(text: &str) -> Result<Variables, (usize, SyntaxError)> {
-    parse_with(text, |source, value| as_systemd_reads(source).is_some_and(|other| other == value))
+    parse_for(Reader::Systemd, text)
 }
 
-/// `is_accepted` gets the text and the value of each assignment.
-fn parse_with(
-    text: &str,
-    is_accepted: impl Fn(&str, &str) -> bool,
-) -> Result<Variables, (usize, SyntaxError)> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    Deploy,
+    Systemd,
+}
+
+fn parse_for(reader: Reader, text: &str) -> Result<Variables, (usize, SyntaxError)> {
     // A CR in quotes belongs to the value, unless the file has no other line ends.
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
     let text = text.replace(line_end, "\n");
@@ -72,15 +76,20 @@ fn parse_with(
     let mut variables = Variables::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
+        let number = text[..text.len() - rest.len()].matches(LINE_ENDS).count() + 1;
         if rest.starts_with('#') {
-            rest = first_line(rest).1;
+            let (comment, after) = first_line(rest);
+            if reader == Reader::Systemd && comment.ends_with('\\') {
+                return Err((number, SyntaxError::ContinuedComment));
+            }
+            rest = after;
         } else {
-            let number = text[..text.len() - rest.len()].matches(LINE_ENDS).count() + 1;
             let (name, value, after) = assignment(rest).map_err(|mistake| (number, mistake))?;
             if is_garbled(&value) {
                 return Err((number, SyntaxError::Encoding));
             }
-            if !is_accepted(&rest[..rest.len() - after.len()], &value) {
+            let source = &rest[..rest.len() - after.len()];
+            if reader == Reader::Systemd && as_systemd_reads(source).as_ref() != Some(&value) {
                 return Err((number, SyntaxError::NotForSystemd));
             }
             variables.insert(name.to_owned(), value);
@@ -226,6 +235,7 @@ mod tests {
             let text = format!("# a comment\n{line}\nB=1");
             assert_eq!(parse_for_systemd(&text), Err((2, SyntaxError::NotForSystemd)), "{line}");
         }
+        assert_eq!(parse_for_systemd("# in C:\\\nA=1"), Err((1, SyntaxError::ContinuedComment)));
     }
 
     #[test]

@@ -99,6 +99,16 @@ fn a_cause_that_the_journal_lacks_is_unknown_and_a_batch_ends_the_chain() {
 }
 
 #[test]
+fn an_answer_that_the_node_has_sent_is_caused_by_the_call_that_asked() {
+    let question = caused(&call(0, None, "x", "ask", sends("room", "warm?", None)), 0, None);
+    let answer = changed(&heater(1, 0, Vec::new()), |call| {
+        call.messages[0].value.typename = fogfun_core::value::question::ANSWER_TYPENAME.into();
+    });
+    let found = search(&stored(vec![question, answer]), None, CallQuery::default());
+    assert_eq!((chains(&found)[0].clone(), found.calls[0].has_unknown_cause), ((1, vec![0]), false));
+}
+
+#[test]
 fn each_failure_shows_the_traceback_of_its_site() {
     let failure = |second, id, site, traceback: Option<&str>| {
         changed(&call(second, None, id, "", Vec::new()), |call| {

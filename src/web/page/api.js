@@ -68,7 +68,8 @@ async function ask(url, options, signal, msMax = ANSWER_MS_MAX) {
 /** Sends a request with the current key, and again if the node asks for another key that this browser has. */
 async function send(url, options) {
     const key = currentKey();
-    const headers = key ? { ...options.headers, "fogfun-key": key } : options.headers;
+    // With this header, a refused login opens no dialog, behind which the request would seem to hang.
+    const headers = { ...options.headers, "x-requested-with": "fetch", ...(key && { "fogfun-key": key }) };
     const response = await fetch(url, { ...options, headers });
     if (response.ok) {
         const answer = await response.json();

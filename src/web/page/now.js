@@ -29,7 +29,8 @@ export default {
         if (timers) timers = (await get("timers", { max: TIMERS_MAX }, signal)).timers;
     },
     show: (page) => [
-        h("h1", page.lost?.headline ?? page.now.headline),
+        h("h1", page.lost?.headline ?? say(page.now.headline)),
+        page.now.skip_reasons?.map((reason) => h("p.lead", saySentence(reason), " ", h("a", { href: "#why" }, "See why"))),
         page.lost && h("p.lead", { role: "alert" }, page.lost.advice),
         page.now.needs.length > 0 && h("ul.needs", page.now.needs.map(need)),
         page.now.listener?.unrouted > 0 && unrouted(page.now),

@@ -2,6 +2,7 @@
 //! client of the listener, it ends their sessions.
 
 use embassy_time::Instant;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::sentences::DROPPED_BY_OPERATOR;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
@@ -158,7 +159,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 backlog.remove(&record);
                 record.delete(now, of, &mut self.storage, &mut self.epochs);
                 if let Some(envelope) = &record.envelope {
-                    self.reject_question(now, of.key_group(), of, envelope, DROPPED_BY_OPERATOR);
+                    self.reject_question(
+                        now,
+                        of.key_group(),
+                        of,
+                        envelope,
+                        &Failure::new(DROPPED_BY_OPERATOR),
+                    );
                 }
             }
             backlog.take_lost();

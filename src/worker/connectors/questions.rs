@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
+use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure};
 use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions, carried};
 use fogfun_core::connector::REPLY_TYPE;
@@ -168,7 +169,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let config = &self.connectors.slots[index].config;
         if let Err(reason) = self.connectors.check_question(index, &question)
             && let Ok(egress) = Address::new(CONNECTOR_TYPE, config.name().as_str())
-            && self.reject_question(now, from, &egress, &question, &reason)
+            && self.reject_question(now, from, &egress, &question, &Failure::new(&reason))
         {
             return;
         }
@@ -183,22 +184,24 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Tells the asker that its question to `asked` had no effect. Returns `false`, and does nothing, if the
-    /// message is not a question from a function.
+    /// message is not a question from a function. The asker may pass its answer on to a client, so only
+    /// `status` gets the failure's line of code.
     pub(crate) fn reject_question(
         &mut self,
         now: Instant,
         from: KeyGroup,
         asked: &Address,
         message: &Envelope,
-        reason: &str,
+        failure: &Failure,
     ) -> bool {
         let Some(asker) = message.caller.as_ref().filter(|it| *it.function_type() != REPLY_TYPE) else {
             return false;
         };
         let Some(question) = Question::from_value(&message.value) else { return false };
-        let answer = question.answer().rejected(reason);
+        let answer = question.answer().rejected(&failure.cause);
         let addresses = [asked.clone(), asker.clone()];
-        self.send_answer(now, from, addresses, &answer, QuestionEnd::Unanswered, answer.failure.as_deref());
+        let reason = question.answer().rejected(&failure.to_string()).failure;
+        self.send_answer(now, from, addresses, &answer, QuestionEnd::Unanswered, reason.as_deref());
         true
     }
 

@@ -236,7 +236,7 @@ impl RemoteCalls {
 
         batch.history.blamed_attempts = batch.history.blamed_attempts.saturating_add(1);
         if failure.kind.has_response() {
-            batch.history.error = Some(failure.text.clone());
+            batch.history.error = Some(failed.failure.clone());
         } else if let Some(error) = &batch.history.error {
             // Another address may have crashed the endpoint, so also report the error of this message's
             // earlier attempt.

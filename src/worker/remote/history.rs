@@ -21,7 +21,7 @@ pub(super) struct FailureHistory {
     /// The failed attempts that were blamed on the first message alone.
     pub(super) blamed_attempts: u32,
     /// The last error that the function itself returned for an attempt that was blamed on the first message.
-    pub(super) error: Option<String>,
+    pub(super) error: Option<Failure>,
     /// Whether a reply had a state of an unexpected type, so that the function was already asked to declare
     /// its states again.
     pub(super) has_outdated_specs: bool,

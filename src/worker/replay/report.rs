@@ -156,6 +156,18 @@ impl TruncatedList<Address> {
     }
 }
 
+impl TruncatedList<(u64, JournalGap)> {
+    /// Extends the last gap if this one continues it, as after a rare call.
+    pub(super) fn push_gap(&mut self, from_unix_ms: u64, gap: &JournalGap) {
+        match self.first.last_mut() {
+            Some((_, last)) if last.cause == gap.cause && from_unix_ms < last.until_unix_ms => {
+                last.until_unix_ms = last.until_unix_ms.max(gap.until_unix_ms);
+            }
+            _ => self.push((from_unix_ms, gap.clone())),
+        }
+    }
+}
+
 impl<T> TruncatedList<T> {
     pub(super) fn push(&mut self, item: T) {
         self.count += 1;

@@ -152,7 +152,7 @@ fn rare_calls_are_recorded_during_a_pause_and_are_no_difference_for_a_replay() {
     bench.live();
     let report = replay_application(0, &mut bench, linked(door()), limits()).unwrap();
     assert!(!report.has_differences());
-    assert_eq!(report.same_results, 1);
+    assert_eq!((report.same_results, report.gaps.count), (1, 1));
 }
 
 #[test]

@@ -76,6 +76,7 @@ fn events(bench: &Bench) -> Vec<&'static str> {
         JournalEvent::Baseline(_) => "baseline",
         JournalEvent::Gap(_) => "gap",
         JournalEvent::Call(call) => match call.outcome {
+            RecordedOutcome::Applied(_) if call.is_edit.is_some() => "edit",
             RecordedOutcome::Applied(_) if call.is_timer => "timer",
             RecordedOutcome::Applied(_) => "call",
             RecordedOutcome::Failed(_) => "failure",
@@ -222,6 +223,7 @@ fn a_changed_state_lasts_through_a_restart_until_the_operator_sets_it() {
     let value = AdminValue::read("40", i64::TYPENAME).unwrap();
     bench.ask("x", AdminRequest::StateSet { function_type, id, name, value, expected: None });
     play(&mut bench, &["count"]);
+    assert!(events(&bench).ends_with(&["edit", "baseline", "call"]));
     let report = replay(&mut bench, changed("extra", "count"));
     assert_eq!(differences(&report), ["+1 at 1", "-1 at 2", "+2 at 2", "-2 at 3", "+3 at 3"]);
     assert_eq!((report.same_results, report.states.count), (1, 0));

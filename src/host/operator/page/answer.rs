@@ -65,7 +65,12 @@ pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming
         Err(LoginError::NeedsKey { id }) => serve_without_key(shared, &id, &request),
         Err(LoginError::Refused(refusal)) => Err(refusal),
     };
-    served.map_or_else(|refusal| refused(&refusal), secured)
+    let mut response = served.map_or_else(|refusal| refused(&refusal), secured);
+    // The browser would hold the request of the page's script until its user has answered a dialog.
+    if request.headers().contains_key("x-requested-with") {
+        response.headers_mut().remove(WWW_AUTHENTICATE);
+    }
+    response
 }
 
 pub(super) fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {

@@ -31,6 +31,9 @@ Effect = Union[bytes, Tuple[Callable[[Any], bytes], Any]]
 # result for the whole batch, or else a large state would travel once for each message.
 _OVERWRITTEN_BYTES_MAX = 64 * 1024
 
+# Only the last result of a batch has this state, because each question would repeat all open ones.
+_QUESTIONS = "_questions"
+
 _RESULT = b"\xa2\x06"
 _FIRST_BYTE = itemgetter(0)
 
@@ -70,16 +73,17 @@ class Effects:
                 mutation = field(b"\x0a", text_field(b"\x12", name))
             else:
                 mutation = _change_head(name, value[TYPENAME], len(value[CONTENT])) + value[CONTENT]
-            if name in self._mutations:
-                self._room -= len(self._mutations[name])
+            if name != _QUESTIONS:
+                self._room -= len(self._mutations.get(name, b""))
+                parts.append(mutation)
             self._mutations[name] = mutation
-            parts.append(mutation)
         if self._room > 0:
-            self._results.append(field(_RESULT, b"".join(parts)))
+            self._results.append(b"".join(parts))
 
     def encode(self, specs: list[Any]) -> bytes:
         if self._room > 0:
-            return b"".join(self._results)
+            last = [result + self._mutations.get(_QUESTIONS, b"") for result in self._results[-1:]]
+            return b"".join([field(_RESULT, result) for result in self._results[:-1] + last])
         parts = [self._mutations[spec.name] for spec in specs if spec.name in self._mutations]
         # Protobuf writes its fields by their number, which is in the first byte. The sort is stable.
         # A timer that its own call has replaced is empty.
