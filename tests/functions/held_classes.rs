@@ -266,7 +266,7 @@ fn only_the_records_that_waited_behind_a_hold_are_queued() {
 fn the_preview_of_deleting_a_whole_class_names_its_fields() {
     let Some(stage) = counted() else { return };
     let preview = stage.says(&["state", "delete", "home/meter", "--all-ids"]);
-    assert!(preview.contains("all of these would go: total\n"), "{preview}");
+    assert!(preview.contains("all of these would go: total to see"), "{preview}");
 }
 
 #[test]

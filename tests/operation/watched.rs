@@ -146,22 +146,17 @@ fn the_doctor_takes_module_and_variables_from_the_running_node() {
 }
 
 #[test]
-fn the_doctor_tells_a_tuned_mosquitto_from_one_as_installed() {
-    for (tuning, verdict, words) in [
-        (Tuning::Tuned, "ok", ["mosquitto version"]),
-        (Tuning::Stock, "warn", ["allows only 20 messages in flight"]),
-    ] {
+fn the_doctor_accepts_a_tuned_mosquitto_and_one_as_installed() {
+    for tuning in [Tuning::Tuned, Tuning::Stock] {
         let Some(broker) = Mosquitto::start(tuning) else { return };
         let node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), &module_yaml::quiet(broker.port), &[]);
         let output = node.command(&["doctor", node.module_path().to_str().unwrap(), "--json"]);
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         let findings = report["findings"].as_array().unwrap();
         let found: Vec<_> = findings.iter().filter(|finding| finding["check"] == "broker a/in").collect();
-        assert_eq!(found.len(), words.len(), "{report}");
-        for (found, words) in found.iter().zip(words) {
-            assert_eq!(found["verdict"], verdict, "{report}");
-            assert!(found["text"].as_str().unwrap().contains(words), "{found}");
-        }
+        let [found] = found[..] else { panic!("{report}") };
+        assert_eq!(found["verdict"], "ok", "{report}");
+        assert!(found["text"].as_str().unwrap().contains("mosquitto version"), "{found}");
     }
 }
 

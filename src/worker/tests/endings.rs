@@ -242,7 +242,8 @@ fn the_deletion_of_a_state_reaches_the_ended_objects() {
         shop.0.live();
     }
 
-    shop.0.bench.pass_time(HOUR);
+    shop.0.bench.pass_time(2 * HOUR);
+    shop.0.reconnect();
     assert_eq!(shop.play(&[]), ["1000"]);
 }
 

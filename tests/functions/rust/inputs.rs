@@ -313,7 +313,7 @@ fn windows_and_schedules_run_in_the_zone_and_for_the_objects_that_exist() -> Res
     harness.publish("zigbee/a", r#"{"celsius": 23}"#)?;
     harness.publish("zigbee/b", r#"{"celsius": 23}"#)?;
     let cleared = harness.publish("gone/b", "")?;
-    assert_eq!(cleared.published, [("echo/b", "1 h: 23"), ("room/b/mode", ""), ("room/b/celsius", "")]);
+    assert_eq!(cleared.published, [("room/b/mode", ""), ("room/b/celsius", ""), ("echo/b", "1 h: 23")]);
     let effects = harness.advance(24 * HOUR)?;
     assert_eq!(effects.published, [("echo/a", "1 h: 21.5"), ("echo/a", "morning at 07:30:00")]);
     Ok(())

@@ -246,11 +246,12 @@ fn a_continuation_that_rejects_keeps_what_it_has_cleaned_up_whether_or_not_a_cli
 }
 
 #[test]
-fn the_answer_to_a_removed_object_is_dropped() -> Result {
+fn the_answer_to_an_ended_object_reaches_its_continuation_once() -> Result {
     let mut harness = Harness::new(app())?;
     harness.publish("pay/1", "990")?;
     harness.send(Order::of("1").close())?;
-    assert!(harness.answer("shop/bank", "7")?.published.is_empty());
+    let published = harness.answer("shop/bank", "7")?.published;
+    assert_eq!(Vec::from_iter(published.iter().map(|sent| sent.payload.as_str())), ["7"]);
     assert!(harness.advance(2 * HOUR)?.published.is_empty());
     Ok(())
 }

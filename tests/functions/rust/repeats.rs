@@ -135,8 +135,8 @@ fn objects_that_share_a_topic_do_not_share_message_ids() -> Result {
 }
 
 #[test]
-fn the_harness_drops_no_repeat_by_the_form_of_module_yaml() -> Result {
-    assert_eq!(calls("yaml/a", &[r#"{"n": 1}"#; 2])?, 2);
+fn the_harness_drops_a_repeat_by_the_form_of_module_yaml() -> Result {
+    assert_eq!(calls("yaml/a", &[r#"{"n": 1}"#; 2])?, 1);
     Ok(())
 }
 

@@ -75,7 +75,7 @@ fn print_differences() {
          - Overdue timers fire before queued records, so an outage of the node can raise false silence \
          alarms.\n\
          - Waiting records run before a closed window, so its method can see newer fields.\n\
-         - `forget()` drops the open windows, and windows do not wait through an outage of a broker.\n\
+         - Windows do not wait through an outage of a broker.\n\
          - Outputs of different objects have no order.\n\
          - `give_up_after` counts from a result's arrival at the node, and the machines' clocks must agree.\n\
          - Fields are not restored when the broker loses them, so their topics stay empty until they change.\n\

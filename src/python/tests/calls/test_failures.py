@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import runpy
 import tempfile
 import unittest
 from pathlib import Path
+from typing import Any
 
 from fogfun._calls.errors import OF_ASKED_FUNCTION, Failure, failure_of
 
@@ -31,8 +31,10 @@ def failure(code: str, function: str, key: str) -> Failure:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "app.py")
         file.write_text(code)
+        names: dict[str, Any] = {}
+        exec(compile(code, file, "exec"), names)
         try:
-            runpy.run_path(str(file))[function](key)
+            names[function](key)
         except (KeyError, ValueError) as error:
             found = failure_of(error)
     assert found is not None

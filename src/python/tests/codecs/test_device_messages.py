@@ -92,6 +92,7 @@ class Reading(unittest.TestCase):
         for typename in ["fogfun.types/json", "application/json", "home/reading"]:
             with self.subTest(typename), self.assertRaisesRegex(Refuse, "not UTF-8"):
                 send(typename, '{"unit": ["not UTF-8", [176, 67]]}', ("method", "heat"))
+                harness.deliver()
 
             # After its first text, a method gets a whole payload by a shorter way.
             send(typename, '"K"')

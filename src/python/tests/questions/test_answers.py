@@ -227,9 +227,9 @@ class Clients(unittest.TestCase):
         messages = shop.fire(*shop.timeouts()).messages
         return shop, [(id, value) for function, id, value in messages if function == "fogfun/http"]
 
-    def test_a_continuation_that_rejects_is_an_error_for_the_client_and_a_dead_letter(self) -> None:
+    def test_a_continuation_that_rejects_is_a_dead_letter_for_which_the_node_answers(self) -> None:
         shop, replies = self.replies_after("raise Reject('internals')")
-        self.assertEqual(replies, [("client", b"")])
+        self.assertEqual(replies, [])
         with self.assertRaisesRegex(Reject, "internals"):
             shop.deliver()
 

@@ -5,9 +5,11 @@ src/worker/tests/windows/objects.rs has the same tests for an object in Rust.
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import random
+import re
 import socket
 import subprocess
 import sys
@@ -150,6 +152,12 @@ def results(harness):
     return harness.state("home/desk", "x", "results")
 
 
+def timeless(letter):
+    """Returns the value of a dead letter without the name of an ended object, which begins with a time."""
+    content = base64.b64decode(letter["value"]["bytes"])
+    return letter["value"]["typename"], re.sub(rb'"name": ?"[0-9a-f]+-[0-9a-f]+"', b"", content)
+
+
 class ChargerNode(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
@@ -194,21 +202,33 @@ class ChargerNode(unittest.TestCase):
         words = [find_command(), *words, "--json", "--data", "data"]
         return json.loads(subprocess.check_output(words, cwd=self.folder))
 
+    def states(self, id):
+        entries = self.command("state", "list", "--max", "1000")["entries"]
+        return {state["name"]: state["value"] for state in entries if state["id"] == id}
+
+    def await_endings(self, id):
+        """An ended object takes a call for each of its steps, and no request waits for those."""
+        deadline = time.monotonic() + 120
+        while "_ended" in self.states(id):
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.02)
+
     def outcome(self, id, backlogs):
         for records in backlogs:
             self.post(f"desk/{id}/feed", records=records)
             # The first request waits for the records, and the second for their windows in any order.
             self.post(f"charger/{id}/run", steps="")
             self.post(f"charger/{id}/run", steps="")
+            self.await_endings(id)
 
-        states = self.command("state", "list", "--max", "1000")["entries"]
+        states = self.states(id)
         timers = self.command("timers", "--id", id, "--max", "100")["timers"]
         letters = self.command("dlq", "list", "--id", id)["letters"]
         return {
             "results": self.post(f"desk/{id}/read"),
-            "states": {state["name"]: state["value"] for state in states if state["id"] == id},
+            "states": states,
             "timers": {timer["token"]: timer["value"] for timer in timers},
-            "dead letters": [(letter["reason"].replace(id, ""), letter["value"]) for letter in letters],
+            "dead letters": [(letter["reason"].replace(id, ""), timeless(letter)) for letter in letters],
         }
 
 
