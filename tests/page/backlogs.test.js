@@ -69,7 +69,6 @@ promise("one mistake is one group, which leads to its traceback without the mess
 
     await open("letters");
     await page.getByRole("link", { name: "See the newest failed call" }).click();
-    await page.locator(".call > summary").first().click();
     await sees("That led to the next exception.");
     const traceback = await page.locator(".call pre", { hasText: "Traceback" }).first().textContent();
     assert.match(traceback, /in holder\nKeyError\n.*raise Reject/s);

@@ -118,7 +118,8 @@ promise("empty values, calls and exceptions read as their author knows them", {}
     await open("#why");
     const rows = page.locator("details.call");
     await rows.nth(2).waitFor();
-    const [changed, timers, failed] = await rows.allTextContents();
+    const [changed, timers] = await rows.allTextContents();
+    const failed = await rows.nth(2).locator("summary").textContent();
     assert.match(changed, /window\(1\).*rooms empty → bath yes/);
     assert.match(timers, /no value in .*off\(\) in /);
     assert.doesNotMatch(failed, /status 500/);

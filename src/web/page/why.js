@@ -191,7 +191,7 @@ function row(call, key, page, isOpen) {
                 received(call), h("small", senderOf(call.from, call.causes[0]))),
             h("div", first(changedParts(changes, classOf(call)), changeRow, "nothing changed")),
             failed != null
-                ? h("div.need", "Failed: ", say(failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
+                ? h("div.need", "Failed: ", say(call.headline ?? failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
                 : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"),
                     cancelled?.length > 0 && h("small", `cancelled ${few(cancelled.length, "timer")}`),
                     call.unread && h("div.need", "Not read: ", say(call.unread)))),
