@@ -66,7 +66,7 @@ def main() -> None:
         until("nginx asks for a login", lambda: curl("show").endswith(" 401"))
         change = ["-H", "origin: https://localhost", "-H", "idempotency-key: 1", "--json", '{"add": 5}']
         replies = [curl("change", "-u", f"{user}:secret", *change) for user in ("ada", "ada", "bob")]
-        assert replies == ['{"stock": 5} 200', '{"stock": 5} 200', '{"status":"repeated"} 202'], replies
+        assert replies == ['{"stock": 5} 200', '{"stock": 5} 200', '{"status":"repeated"}\n 202'], replies
         claim("a repeat through the proxy gets its reply, and another user does not")
 
         as_bob = ["-u", "ada:secret", "-H", "fogfun-property-user: bob"]

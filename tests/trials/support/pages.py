@@ -25,8 +25,8 @@ def commands(page: str, heading: str, number: int) -> list[Command]:
 
 def block(page: str, heading: str, language: str, number: int) -> str:
     """The text of that block among the section's blocks in this language, counted from 1."""
-    text = (GUIDE / page).read_text(encoding="utf-8")
-    level = "##" if f"\n## {heading}\n" in text else "###"
+    text = "\n" + (GUIDE / page).read_text(encoding="utf-8")
+    level = next((level for level in ("#", "##") if f"\n{level} {heading}\n" in text), "###")
     rest = text.partition(f"\n{level} {heading}\n")[2]
     section = rest.partition("\n## ")[0].partition(f"\n{level} ")[0]
     blocks = re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)

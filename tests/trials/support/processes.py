@@ -7,7 +7,6 @@ import os
 import pathlib
 import random
 import re
-import select
 import signal
 import socket
 import subprocess
@@ -100,6 +99,14 @@ def descendants(pid: int) -> list[int]:
     return children + [it for child in children for it in descendants(child)]
 
 
+def is_running(pid: int) -> bool:
+    """A zombie has ended."""
+    try:
+        return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
 def cpu_seconds_of(pid: int) -> float:
     """Returns the CPU time of all threads of a process."""
     user, system = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
@@ -132,17 +139,13 @@ class Node:
         self.freeze()
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
-        handles = [os.pidfd_open(pid) for pid in descendants(self.process.pid)]
-        for handle in handles:
+        programs = descendants(self.process.pid)
+        for pid in programs:
             # The kernel kills a program together with its parent, so the program may be gone already.
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(handle, signal.SIGKILL)
+                os.kill(pid, signal.SIGKILL)
         self.kill()
-
-        for handle in handles:
-            ended, _, _ = select.select([handle], [], [], PATIENCE_SECONDS)
-            assert ended, f"a program of {self.name} has survived"
-            os.close(handle)
+        until(f"the programs of {self.name} have ended", lambda: not any(map(is_running, programs)))
 
     def crash(self):
         self.kill()
