@@ -313,6 +313,9 @@ impl Member {
                 return Err(CommandRefusal::NotMember);
             }
             MembershipStage::Waiting(_) => self.membership.boards(),
+            MembershipStage::Member(member) if member.has_mixed_base() => {
+                return Err(CommandRefusal::MixedBase);
+            }
             MembershipStage::Member(member) => {
                 let voters = member.members().voters.iter().copied();
                 let (here, mut away): (Vec<_>, Vec<_>) = voters.partition(|it| self.membership.is_here(*it));

@@ -106,6 +106,8 @@ pub struct MemberStart {
     pub checkpoint_every: Duration,
     /// An index that an earlier process knew to be committed; 0 if there is none.
     pub committed: u64,
+    /// The last entry whose values the database may hold.
+    pub base_reaches: u64,
     /// Why the store could not write to the disk at startup; `None` if it could.
     pub write_blocked: Option<String>,
 }
@@ -138,6 +140,7 @@ impl MemberStart {
             checkpoint,
             checkpoint_every: CHECKPOINT_EVERY,
             committed,
+            base_reaches: base.later.unwrap_or(base.entry),
             write_blocked,
         })
     }
@@ -227,6 +230,8 @@ pub struct ReplicatedStore {
     log: LogFill,
     /// While the log is being folded into the database: the index at which that fold ends.
     fold: Option<u64>,
+    /// See [`MemberStart::base_reaches`].
+    base_reaches: u64,
     checkpoint: Option<CheckpointHash>,
     checkpoint_every: Duration,
     is_fold_wanted: bool,
@@ -309,6 +314,7 @@ impl ReplicatedStore {
             write: None,
             log: start.log,
             fold: None,
+            base_reaches: start.base_reaches,
             checkpoint: start.checkpoint,
             checkpoint_every: start.checkpoint_every,
             is_fold_wanted: false,
@@ -339,6 +345,12 @@ impl ReplicatedStore {
             ReplicatedInput::Repair { from } => self.repairs = Some(RepairSource { from, is_asked: false }),
         }
         self.advance(now);
+    }
+
+    /// Whether the database was copied while it changed, and the log has not caught up with its newest part.
+    /// It then mixes the states of several epochs, so this board must not continue alone.
+    pub fn has_mixed_base(&self) -> bool {
+        self.raft.last().index < self.base_reaches
     }
 
     /// Continues without the other boards. See [`Raft::recover`].

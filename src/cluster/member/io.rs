@@ -184,6 +184,8 @@ pub enum CommandRefusal {
     /// A recovery was requested, but the cluster has a leader.
     HasLeader,
     MajorityMayRun,
+    /// A recovery is refused, because this board has copied a database and not caught up with it.
+    MixedBase,
     /// A recovery is refused: the link to `board` opened or closed during the preceding wait, so that member
     /// is alive.
     SignOfLife {

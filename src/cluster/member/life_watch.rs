@@ -48,6 +48,9 @@ impl MissingMemberWatch {
             MembershipStage::Member(_) if membership.reaches_its_successors() => {
                 Err(CommandRefusal::NotMember)
             }
+            MembershipStage::Member(replicated) if replicated.has_mixed_base() => {
+                Err(CommandRefusal::MixedBase)
+            }
             MembershipStage::Member(replicated) => self.check_voters(member, replicated.members()),
         }
     }

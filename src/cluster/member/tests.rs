@@ -18,6 +18,10 @@ struct Rig {
 impl Rig {
     /// Board 1 of the voters `1..=boards`, with links to `connected`.
     fn new(boards: u64, connected: &[u64]) -> Self {
+        Self::with_base(boards, connected, 0)
+    }
+
+    fn with_base(boards: u64, connected: &[u64], base_reaches: u64) -> Self {
         let now = Instant::from_secs(1_000);
         let members = Members::new((1..=boards).map(BoardId));
         let membership = membership::MembershipSettings {
@@ -43,6 +47,7 @@ impl Rig {
             checkpoint: None,
             checkpoint_every,
             committed: 0,
+            base_reaches,
             write_blocked: None,
         };
         let settings = MemberSettings {
@@ -295,6 +300,15 @@ fn a_watch_without_a_sign_of_life_allows_the_recovery() {
     let watch = rig.watch();
     rig.pass(MissingMemberWatch::TIME);
     assert!(watch.check(&rig.member).is_ok(), "board 2 is a survivor too");
+}
+
+#[test]
+fn a_board_whose_copied_database_is_ahead_of_its_log_is_not_recovered() {
+    let mut rig = Rig::with_base(3, &[], 2);
+    let watch = rig.watch();
+    rig.pass(MissingMemberWatch::TIME);
+    assert!(matches!(watch.check(&rig.member), Err(CommandRefusal::MixedBase)));
+    assert!(matches!(rig.member.recover(rig.now, 0), Err(CommandRefusal::MixedBase)));
 }
 
 #[test]

@@ -89,6 +89,7 @@ impl Cluster {
             checkpoint: None,
             checkpoint_every,
             committed: 0,
+            base_reaches: 0,
             write_blocked: None,
         };
         let settings = MembershipSettings {

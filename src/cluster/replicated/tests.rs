@@ -51,6 +51,7 @@ impl Cluster {
                     checkpoint: None,
                     checkpoint_every: COMPARE_EVERY,
                     committed: 0,
+                    base_reaches: 0,
                     write_blocked: None,
                 },
             );
@@ -97,6 +98,7 @@ impl Cluster {
             checkpoint: None,
             checkpoint_every: COMPARE_EVERY,
             committed: 0,
+            base_reaches: 0,
             write_blocked: None,
         };
         let board = &mut self.boards[at];

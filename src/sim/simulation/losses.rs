@@ -117,7 +117,9 @@ impl Simulation {
         let mut boards: Vec<BoardIndex> = self.all_boards().collect();
         self.random.shuffle(&mut boards);
         let can_continue = |simulation: &Self, board: &BoardIndex| {
-            simulation.is_member(*board) && !simulation.is_cut_off(*board)
+            simulation.is_member(*board)
+                && !simulation.is_cut_off(*board)
+                && !simulation.has_mixed_base(*board)
         };
         let on = loop {
             if let Some(on) = boards.iter().position(|board| can_continue(self, board)) {
@@ -172,6 +174,11 @@ impl Simulation {
             .as_ref()
             .and_then(|cluster_machines| cluster_machines.membership().member());
         member.is_some_and(|member| member.members().voters.contains(&self.id_of(board)))
+    }
+
+    fn has_mixed_base(&self, board: BoardIndex) -> bool {
+        let machines = self.boards[board.0].member.as_ref();
+        machines.and_then(|it| it.membership().member()).is_some_and(|member| member.has_mixed_base())
     }
 
     /// Whether another board has, or may have, a later term where this board's log ends. A recovery on this

@@ -27,6 +27,7 @@ fn found(at: usize, frames: usize) -> MemberStart {
         checkpoint: None,
         checkpoint_every: COMPARE_EVERY,
         committed: 0,
+        base_reaches: 0,
         write_blocked: None,
     }
 }

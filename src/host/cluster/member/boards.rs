@@ -143,6 +143,11 @@ impl StatusView<'_> {
                 format!("{} cannot take over now: `fogfun cluster status` shows why", self.name_of(*board))
             }
             CommandRefusal::HasLeader => format!("no recovery is needed: {state}"),
+            CommandRefusal::MixedBase => {
+                "this board has copied another board's data and has not caught up, so its states are of \
+                 different moments. Recover another board, or restore a snapshot"
+                    .to_owned()
+            }
             CommandRefusal::MajorityMayRun => {
                 format!(
                     "cannot recover while the other boards may be running: {state}; try again in a few \

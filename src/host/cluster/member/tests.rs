@@ -79,6 +79,7 @@ impl Board {
             checkpoint,
             checkpoint_every,
             committed: 0,
+            base_reaches: 0,
             write_blocked: None,
         };
         let member = Member::new(
