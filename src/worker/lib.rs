@@ -413,7 +413,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.passes.migrator.await_same_module();
     }
 
-    /// Has the worker record its calls, and pass them on as [`ShellRequest::Journal`].
+    /// Has the worker record its calls, and pass them on as [`io::ShellRequest::Journal`].
     pub fn start_journal(&mut self) {
         self.journal.start();
     }

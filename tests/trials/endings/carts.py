@@ -25,7 +25,9 @@ class Carts:
         bed.start("broker", "mosquitto", "-c", bed.write("broker.conf", settings))
         greeting = ["mosquitto_pub", *self.client, "-r", "-t", "bill/trial", "-m", "begins"]
         until("the broker runs", lambda: bed.run(*greeting).returncode == 0)
-        bed.start("bills", "mosquitto_sub", *self.client, "-t", "bill/+")
+        # Mosquitto 2.0.11 exceeds a small Receive Maximum, at which its own client gives up.
+        window = ["-D", "connect", "receive-maximum", "65535"]
+        bed.start("bills", "mosquitto_sub", *self.client, *window, "-t", "bill/+")
         until("the subscriber listens", lambda: (bed.directory / "bills.log").read_text())
 
     def send(self, ids: list[str], verbs: tuple[str, ...] = ("buy", "use")) -> None:

@@ -53,7 +53,8 @@ def make_images(engine, directory, fogfun, python):
     modules = [str(path) for path in parts.rglob("*.so")]
     needed = subprocess.run(["ldd", fogfun, mosquitto, interpreter, *modules], text=True, capture_output=True, check=False).stdout
     for path in set(re.findall(r"(?:=>|^)\s+(/\S+)", needed, re.MULTILINE)):
-        add(path)
+        # The image has no ld.so.conf, so the loader finds only what is in the standard folders.
+        add(path, path if path.startswith(("/lib", "/usr/lib/")) else f"/usr/lib/{os.path.basename(path)}")
     # Stripping saves time: every byte is written nine times.
     run("strip", *parts.rglob("*.so*"), parts / "usr/bin/python3")
     (parts / "tmp").mkdir()
