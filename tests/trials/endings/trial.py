@@ -43,7 +43,8 @@ def kill_while_ending(carts: Carts, nodes: list[Node], verbs: tuple[str, ...]) -
 def try_kills(language: str, program: str, documents: str) -> None:
     with Bed() as bed:
         carts = Carts(bed)
-        bed.write("app.py", APP)
+        if documents:
+            bed.write("app.py", APP)
         nodes = start(bed, carts.module + documents, [(program, ["OBJECTS=cart"])] * 3)
         for _ in range(KILLS):
             kill_while_ending(carts, nodes, ("buy", "use", "buy"))
