@@ -22,7 +22,8 @@ from processes import Bed, Node, until  # noqa: E402
 def seconds_for(count: int, program: str, documents: str) -> float:
     with Bed() as bed:
         carts = Carts(bed)
-        shutil.copy(ROOT / "tests/trials/endings/app.py", bed.directory)
+        if documents:
+            shutil.copy(ROOT / "tests/trials/endings/app.py", bed.directory)
         node = Node(bed, program, "node", bed.write("module.yaml", carts.module + documents))
         until("the node has subscribed", node.is_subscribed)
         node.process.terminate()

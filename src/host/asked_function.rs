@@ -15,7 +15,6 @@ use std::time::Duration;
 use fogfun_core::connector::io::{ConnectorIndex, DriverMessage};
 use fogfun_core::remote::call::{AttemptFailureKind, CallKind, CallOutcome};
 use fogfun_core::remote::config::RetryPolicy;
-use fogfun_core::remote::extension::BatchStop;
 use fogfun_core::remote::outcome::printable;
 use fogfun_core::remote::reply::egress_value;
 use fogfun_core::value::asked_function::FunctionVerdict;
@@ -133,11 +132,7 @@ fn end_of(outcome: &CallOutcome, retry: &RetryPolicy) -> QuestionCallEnd {
             QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer(format!("the answer is too long: {text}")))
         }
         _ => match reply_in(outcome, retry) {
-            Ok(reply) => match BatchStop::read(&reply, 1) {
-                Ok(Some(stop)) => QuestionCallEnd::Raised(stop.error.to_string()),
-                _ => end_with(egress_value(&reply)),
-            },
-            // A program that does not know `takes_failure` reports an exception in this way.
+            Ok(reply) => end_with(egress_value(&reply)),
             Err(text) if matches!(outcome, CallOutcome::Answered { status: 500, .. }) => {
                 QuestionCallEnd::Raised(text)
             }

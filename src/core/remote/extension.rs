@@ -84,7 +84,8 @@ impl RequestExtension {
     }
 
     /// Adds the cluster's size limits to the requests that a program gets from a worker. They also offer what
-    /// only a worker can do: deliver a closed window before the rest of the batch, and restore continuations.
+    /// only a worker can do: deliver a closed window before the rest of the batch, restore continuations, and
+    /// keep a traceback.
     pub fn set_limits(&mut self, limits: StateLimits) {
         if self.limits.replace(limits) == Some(limits) {
             return;

@@ -13,8 +13,8 @@ BROKER = 'kind: fogfun.mqtt.v1/broker\nspec: {address: "mqtt://${BROKER}"}\n'
 
 
 def cause_of(reason: str) -> str:
-    """Removes the process and the attempt, which only a node puts before a dead letter's reason."""
-    return re.sub(r"^.*?, attempt \d+: ", "", reason)
+    """Removes what only a node or only `serve` adds to a dead letter's reason."""
+    return re.sub(r" \((\S+ at .*, attempt \d+|status 500)\)$", "", reason)
 
 
 class Twin:
