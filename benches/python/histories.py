@@ -36,7 +36,8 @@ WARM_UP_TICKS = 55
 
 def start(bed: Bed, kind: str, items: int, port: int, arguments: argparse.Namespace) -> int:
     """Returns the id of the process."""
-    shutil.copy(HERE / "histories_app.py", bed.directory / "app.py")
+    if kind != "rust":
+        shutil.copy(HERE / "histories_app.py", bed.directory / "app.py")
     through = ["env", f"KIND={kind}", f"ITEMS={items}", f"PORT={port}", "OBJECTS=plant"]
     if kind in ("paho", "bytewax"):
         process = bed.start(kind, *through, sys.executable, "app.py")
