@@ -22,9 +22,9 @@ class Meter(Function, app=app):
     is_open: bool = Field(True, publish="out/{id}/open", home_assistant={}, settable=True)
     tariff: Decimal = Decimal("0.30")
     note: str = ""
-    checked: Optional[date] = None
-    mean: Optional[float] = None
-    places: List[Place] = []  # noqa: RUF012
+    checked: Optional[date] = None  # noqa: UP045
+    mean: Optional[float] = None  # noqa: UP045
+    places: List[Place] = []  # noqa: RUF012, UP006
     valve = Output("out/{id}/valve", bool, retain=True)
 
     @on("in/{id}")
