@@ -15,7 +15,7 @@ use super::workload::{CaseError, SimulationCase, Workload};
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0x6a9c_9318_93b4_1fed),
-    (Workload::Counting, 2, 0x9322_8ef4_2d97_19f3),
+    (Workload::Counting, 2, 0x65ab_b85f_774c_5727),
     (Workload::Counting, 3, 0x9dfd_5434_f74b_7d8b),
     (Workload::Trees, 1, 0x8505_998a_e005_8afe),
     (Workload::Trees, 2, 0xf66f_d972_7a2c_9cf0),

@@ -518,7 +518,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.too_large.look_again(index, &mut self.instances);
         self.consume_first(now, index);
         if let Some(dropped) = self.instances.at(index).mailbox.pop().filter(|_| was_waiting) {
-            self.reply_with_failure(now, &dropped.envelope);
+            let address = self.instances.at(index).address.clone();
+            self.reply_with_failure(now, &address, &dropped.envelope);
         }
         let instance = self.instances.at(index);
         if instance.status() == SchedulingState::Unbound && instance.mailbox.is_empty() {

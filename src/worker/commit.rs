@@ -40,6 +40,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
         // Pending outputs of connectors belong to this epoch.
         self.flush_connectors(now);
+        if let Some(tally) = &mut self.reply_tally {
+            tally.store(now, &mut self.storage);
+        }
         self.free_spare_memory();
         let folded = self.epochs.folded();
         let (frame, counters) = self.epochs.cut();

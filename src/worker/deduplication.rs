@@ -7,6 +7,7 @@
 mod archive;
 mod message_ids;
 mod replies;
+mod reply_tally;
 
 use embassy_time::Instant;
 use fogfun_core::connector::RENEWAL_MS;
@@ -16,7 +17,8 @@ use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
 
 pub(crate) use self::message_ids::MessageIdCheck;
-pub(crate) use self::replies::{EarlierRequest, ReplyTallies};
+pub(crate) use self::replies::EarlierRequest;
+pub(crate) use self::reply_tally::ReplyTally;
 use super::storage::Storage;
 use super::{InvocationMonitor, Worker};
 
@@ -84,8 +86,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if bytes > LONG_LIST_BYTES { self.storage.overlay().working_bytes(&key) } else { 0 };
         self.epochs.add_dirty(key.len() + bytes.saturating_sub(replaced_bytes));
 
-        self.expiry.note_written(usize::from(!self.storage.overlay().shadows(&key)));
+        let entries_before = self.storage.overlay().len();
         self.storage.write(key, value);
+        self.expiry.note_written(self.storage.overlay().len() - entries_before);
     }
 
     /// Whether the expiry sweep may delete a deduplication entry. An entry without an expiry time is given
@@ -106,6 +109,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
+fn reply_key(client: &str) -> Key<'_> {
+    Key::Seen { id: client, scope: b"reply" }
+}
+
+/// How long the reply to a request with an idempotency key is stored.
+const REPLY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 /// A list of message ids above this size counts towards its epoch only by its growth. Chosen: hundreds of
 /// records with a shorter list fit into an epoch anyway.
 const LONG_LIST_BYTES: usize = 4096;

@@ -192,7 +192,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         effects: &mut Effects,
     ) -> Result<(), ApplyError> {
         let unread = std::mem::take(&mut self.journal.next_call().unread);
-        let own_timers = self
+        let removed = self
             .prepare_removal(now, index, effects)
             .map_err(|error| ApplyError::Failed(FunctionError::new(error.to_string())))?;
         let cancellations = self
@@ -246,7 +246,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
 
         let replaced_bytes = self.apply_state(now, index, deletes, effects);
-        self.timers.cancel_found(now, &own_timers, &mut self.epochs);
+        self.timers.cancel_found(now, &removed.timers, &mut self.epochs);
+        for client in removed.clients {
+            self.fail_client(now, client);
+        }
         if !cancellations.is_empty() {
             self.epochs.mark_dirty(now);
             self.instances.cancel_timers(cancellations);
@@ -524,7 +527,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             && !self.fail_built_in(now, &address, &waiting, reason)
         {
             let letter = self.connectors.moving().letter_of(&address, waiting.envelope);
-            self.reply_with_failure(now, &letter);
+            self.reply_with_failure(now, &address, &letter);
             self.dead_letter(
                 now,
                 &address,

@@ -97,6 +97,7 @@ mod table;
 mod task_error;
 mod tokens;
 mod too_large;
+mod waiting_clients;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -322,7 +323,7 @@ pub struct Worker<B, N> {
     /// The sweep that deletes expired entries from the base.
     expiry: ExpirySweeper,
     /// How much the stored replies take. It is read at the first request with an idempotency key.
-    replies: Option<deduplication::ReplyTallies>,
+    reply_tally: Option<deduplication::ReplyTally>,
     /// `Some` only while the downtime before this start is awaited, or is being subtracted from the timers.
     downtime: Option<Box<DowntimeAdjustment>>,
     /// Recovery and migrations.
@@ -394,7 +395,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             offload: OffloadedCalls::default(),
             journal: JournalBuffer::new(config.placement.worker_count()),
             expiry: ExpirySweeper::default(),
-            replies: None,
+            reply_tally: None,
             downtime: None,
             passes: StoragePasses::default(),
             config,

@@ -2,11 +2,13 @@
 //!
 //! A function removes itself by cancelling the token `fogfun.forget`, or `fogfun.end` if ended objects
 //! remain. An operator can also remove an id directly. Either way its states and its own timers go in one
-//! epoch. Timers between two addresses stay, since the other may rely on them.
+//! epoch. Timers between two addresses stay, since the other may rely on them. An HTTP client that waits for
+//! one of its continuations gets a failure.
 
 use embassy_time::Instant;
+use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::FORGET_TOKEN;
-use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::admin::questions::{self, TOKEN_PREFIX};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation};
 use fogfun_core::remote::method;
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -18,24 +20,33 @@ use super::epochs::EpochTracker;
 use super::instances::InstanceIndex;
 use super::storage::Storage;
 use super::task_error::TaskError;
+use super::waiting_clients::client_of_continuation;
 use super::{InvocationMonitor, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
 
+/// What the removal of an object ends, beside its states.
+#[derive(Default)]
+pub(super) struct RemovedWork {
+    pub(super) timers: FoundTimers,
+    /// The HTTP clients whose continuations will not run.
+    pub(super) clients: Vec<Address>,
+}
+
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
-    /// If a call removes its own object, adds the necessary deletes to its effects, and returns the timers to
-    /// cancel. Effects after the removal come from later messages, which create a new object.
+    /// If a call removes its own object, adds the necessary deletes to its effects, and returns what else
+    /// must end. Effects after the removal come from later messages, which create a new object.
     #[inline]
     pub(super) fn prepare_removal(
         &mut self,
         now: Instant,
         index: InstanceIndex,
         effects: &mut Effects,
-    ) -> Result<FoundTimers, TaskError> {
+    ) -> Result<RemovedWork, TaskError> {
         if effects.delayed.iter().any(DelayedEffect::is_removal) {
             self.complete_removal(now, index, effects)
         } else {
-            Ok(Vec::new())
+            Ok(RemovedWork::default())
         }
     }
 
@@ -45,7 +56,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
         effects: &mut Effects,
-    ) -> Result<FoundTimers, TaskError> {
+    ) -> Result<RemovedWork, TaskError> {
         let address = self.instances.at(index).address.clone();
         // Going backwards, this is the removal that cancels the most of what precedes it.
         let mut widest: Option<DelayedEffect> = None;
@@ -62,11 +73,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             }
         });
         effects.delayed.reverse();
-        let Some(removal) = widest else { return Ok(Vec::new()) };
+        let Some(removal) = widest else { return Ok(RemovedWork::default()) };
 
         // Search for the stored states, because the function does not know those that an earlier version
         // wrote.
-        for name in StateSearch::new(now, &self.storage, &self.instances).state_names(&address)? {
+        let names = StateSearch::new(now, &self.storage, &self.instances).state_names(&address)?;
+        let has_questions = names.iter().any(|name| name == questions::STATE || name == ended::STATE);
+        for name in names {
             if removal.clears(&name) && effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
             }
@@ -74,18 +87,35 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
         let mut timers = self.timers.own_timers(&address, &self.storage)?;
         timers.retain(|(_, timer)| removal.removes(timer.token.as_deref()));
-        Ok(timers)
+
+        // With the other token, an ended object keeps the open questions.
+        if !has_questions || removal.token() != Some(FORGET_TOKEN) {
+            return Ok(RemovedWork { timers, clients: Vec::new() });
+        }
+
+        // The stored questions include those that this call has closed. Their clients get its reply, or that
+        // of the continuation which it sends.
+        let mut clients = self.waiting_clients(now, &address, &timers)?;
+        for message in &effects.messages {
+            let served = client_of_continuation(&message.argument).unwrap_or_else(|| message.target.clone());
+            clients.retain(|client| *client != served);
+        }
+        Ok(RemovedWork { timers, clients })
     }
 
     /// Removes an id's data without calling its function. Returns the number of removed states and timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, TaskError> {
         let timers = self.timers.own_timers(address, &self.storage)?;
         let names = StateSearch::new(now, &self.storage, &self.instances).state_names(address)?;
+        let clients = self.waiting_clients(now, address, &timers)?;
         for name in &names {
             self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
         }
         self.timers.cancel_found(now, &timers, &mut self.epochs);
         self.journal.outdate_baselines();
+        for client in clients {
+            self.fail_client(now, client);
+        }
 
         let mut count = names.len() + timers.len();
         if let Some(index) = self.instances.find(address) {

@@ -1,7 +1,6 @@
 //! The addresses of HTTP clients that wait for a reply, and the replies that are no plain value.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use crate::value::key_group::KeyGroup;
 use crate::value::{TypeName, TypedValue};
@@ -35,9 +34,11 @@ pub fn is_keyed_client(id: &str) -> bool {
 /// Appends the least number that makes an id of this key group.
 pub fn id_in_group(mut id: String, group: KeyGroup) -> String {
     let length = id.len();
+    // This takes 128 tries on average, for each request with a key, so it avoids the cost of `write!`.
+    let mut digits = itoa::Buffer::new();
     for number in 0_u32.. {
         id.truncate(length);
-        let _infallible = write!(id, "{number}");
+        id.push_str(digits.format(number));
         if KeyGroup::from_id(&id) == group {
             break;
         }

@@ -354,6 +354,17 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
         Ok(names)
     }
 
+    /// The content of a state that is no table, which is empty if the state is absent.
+    pub(crate) fn content(&self, address: &Address, name: &str) -> Result<Vec<u8>, TaskError> {
+        let wanted = SearchFilter::from_state([address.function_type().as_str(), address.id(), name]);
+        let mut content = Vec::new();
+        self.visit_states(&wanted, &[], PageBoundary::Entry, &mut |_, value| {
+            content = value.value.to_vec();
+            SearchControl::Stop
+        })?;
+        Ok(content)
+    }
+
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, TaskError> {
         let mut has_entries = false;

@@ -347,7 +347,7 @@ impl Bench {
         self.requests += 1;
         let request = self.requests;
         let worker = self.owner(&record.target);
-        let connector = self.application.connectors_of_kind::<HttpConfig>()[1].0;
+        let connector = self.application.connectors_of_kind::<HttpConfig>().last().unwrap().0;
         self.tell(
             worker,
             WorkerInput::DriverMessage {

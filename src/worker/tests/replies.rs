@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use fogfun_core::admin::AdminRequest;
+use fogfun_core::admin::objects::{ObjectAsk, ObjectRequest};
 use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_http::connector::{CommitNotice, PostedRecord};
+use fogfun_module::Module;
+use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Result, Service, State, function};
 
 use super::bench::*;
+use super::linked::application;
 use crate::io::ShellRequest;
 
 /// A request's text is its reply, or says that it fails, or names an id that replies in its place.
@@ -57,7 +61,8 @@ fn heard(bench: &mut Bench) -> Vec<String> {
         ShellRequest::Replied { value, .. } => value.get::<String>().unwrap(),
         other => panic!("{other:?}"),
     };
-    bench.heard_over_http().into_iter().map(words).collect()
+    let is_for_egress = |output: &ShellRequest| matches!(output, ShellRequest::DriverMessage { message, .. } if message.get::<CommitNotice>().is_none());
+    bench.heard_over_http().into_iter().filter(|output| !is_for_egress(output)).map(words).collect()
 }
 
 fn post(bench: &mut Bench, record: PostedRecord) -> Vec<String> {
@@ -109,6 +114,95 @@ fn a_dead_letter_and_a_dropped_request_end_the_wait() {
 
     assert_eq!(post(&mut bench, request("dead", "fail")), ["failed", "Joined"]);
     assert_eq!(post(&mut bench, request("dropped", "never")), ["failed", "Joined"]);
+}
+
+#[derive(Default, State)]
+struct Locker {}
+
+#[function("test/a")]
+impl Locker {
+    const NOWHERE: Service<String, String> = Service::post("test/nowhere", "http://nowhere/");
+
+    /// The text says who is asked, and whether the object ends at once or in the continuation.
+    #[on_request]
+    fn rent(&self, cx: &mut Cx<Self>, text: String) -> Reply<String> {
+        let timeout = Duration::from_hours(1);
+        if text == "answered" {
+            return cx.ask_and_reply(Self::of("other").echo(text), timeout, cx.me().answered());
+        }
+        if text == "ended" {
+            cx.forget();
+        }
+        cx.ask_and_reply(Self::NOWHERE.with(text), timeout, cx.me().answered())
+    }
+
+    fn echo(&self, text: String) -> String {
+        text
+    }
+
+    #[then]
+    fn answered(&self, cx: &mut Cx<Self>, answer: Answer<String>) -> Result<String> {
+        cx.forget();
+        Ok(answer?)
+    }
+}
+
+fn lockers() -> Bench {
+    let module = Module::from(App::new("test").with::<Locker>());
+    let limits =
+        WorkerLimits { sizes: with_effects(1024 * 1024), memory_bytes: 32 * 1024 * 1024, ..limits() };
+    Bench::with_application(1, limits, application(&module.with_wiring(""), module))
+}
+
+#[test]
+fn an_operators_removal_ends_the_wait_for_each_continuation() {
+    let asks = vec![ObjectAsk { id: "x".to_owned(), request: ObjectRequest::Remove {} }];
+    let by_object = AdminRequest::Objects { function_type: "test/a".to_owned(), asks };
+    let by_node = AdminRequest::ObjectDelete { function_type: "test/a".to_owned(), id: "x".to_owned() };
+    // The later questions of a backlog are stored in their timers.
+    let requests = || (0..120).map(|key| request(&key.to_string(), if key == 0 { "ended" } else { "open" }));
+
+    for removal in [by_object, by_node] {
+        let mut bench = lockers();
+        for request in requests() {
+            assert_eq!(post(&mut bench, request), ["Accepted"]);
+        }
+
+        bench.ask("x", removal);
+        bench.live();
+        assert_eq!(heard(&mut bench), ["failed"; 120]);
+
+        bench.restart(1);
+        for request in requests() {
+            assert_eq!(post(&mut bench, request), ["failed", "Joined"]);
+        }
+    }
+}
+
+#[test]
+fn dropping_the_answer_or_the_timeout_of_its_question_ends_the_wait() {
+    let drop_all =
+        || AdminRequest::MessageDrop { function_type: "test/a".to_owned(), id: Some("x".to_owned()) };
+    let mut bench = lockers();
+
+    // The request runs, and then the asked method.
+    bench.take(request("answer", "answered"));
+    bench.run(0, 2);
+    bench.ask_all(drop_all());
+    bench.live();
+    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+
+    let mut bench = lockers();
+    post(&mut bench, request("timeout", "open"));
+    bench.pass_time(Duration::from_hours(2));
+    bench.ask_all(drop_all());
+    bench.live();
+    assert_eq!(heard(&mut bench), ["failed"]);
+}
+
+#[test]
+fn a_continuation_that_replies_and_ends_its_object_sends_no_failure() {
+    assert_eq!(post(&mut lockers(), request("k", "answered")), ["Accepted", "answered"]);
 }
 
 #[test]
