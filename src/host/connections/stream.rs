@@ -93,6 +93,14 @@ impl Stream {
         web_socket.borrow_mut().read(buffer, &|into| self.read_bytes(into), &|queue| self.write_bytes(queue))
     }
 
+    /// Whether the peer of a plain stream has closed its sending side, and all that it sent has been read.
+    pub(crate) fn has_ended(&self) -> bool {
+        match self.socket.get_ref().peek(&mut [0]) {
+            Ok(count) => count == 0,
+            Err(error) => error.kind() == ErrorKind::ConnectionReset,
+        }
+    }
+
     /// Writes as much of `queue` as the socket accepts. Returns whether everything was written.
     pub(crate) fn try_write(&self, queue: &mut VecDeque<Bytes>) -> io::Result<bool> {
         let Some(web_socket) = &self.web_socket else { return self.write_bytes(queue) };

@@ -82,6 +82,22 @@ pub enum RequestsPerConnection {
     ManyUncancelled,
 }
 
+/// How long a client that has closed its sending side may still wait for a reply. The server cannot tell it
+/// from one that has gone. Chosen: most replies come sooner, and a client that keeps hanging up and repeating
+/// its request holds only a few connections.
+const HANG_UP_GRACE: Duration = Duration::from_secs(1);
+
+/// The extension of a request that tells its handler when the client has hung up. Only a server with
+/// [`RequestsPerConnection::ManyUncancelled`] watches for that.
+#[derive(Clone)]
+pub(super) struct HangUp(Receiver<Infallible>);
+
+impl HangUp {
+    pub(super) async fn wait(&self) {
+        let _closed = self.0.recv().await;
+    }
+}
+
 /// A request handler. Its future is boxed, so that hyper's generic server is compiled into the binary only
 /// once.
 type Handler = dyn Fn(Request<Incoming>) -> smol::future::BoxedLocal<Response<ResponseBody>>;
@@ -270,7 +286,18 @@ impl HttpServer {
     async fn serve_requests(&self, port: &str, socket: Socket, handler: &Handler) {
         let traffic = socket.traffic();
         let is_answering = Cell::new(false);
-        let service = service_fn(|request| async {
+        let (is_present, hang_up) = smol::channel::bounded(1);
+        let hung_up = socket.hung_up(HANG_UP_GRACE);
+        let watch_client = async {
+            if self.requests == RequestsPerConnection::ManyUncancelled {
+                hung_up.await;
+                is_present.close();
+            }
+            std::future::pending().await
+        };
+
+        let service = service_fn(|mut request: Request<Incoming>| async {
+            request.extensions_mut().insert(HangUp(hang_up.clone()));
             is_answering.set(true);
             traffic.begin();
             let mut response = handler(request).await;
@@ -307,7 +334,7 @@ impl HttpServer {
             }
             false
         };
-        if or(ended, must_finish).await {
+        if or(ended, or(must_finish, watch_client)).await {
             connection.as_mut().graceful_shutdown();
             let _ended = connection.await;
         }

@@ -120,6 +120,18 @@ impl Socket {
         }
     }
 
+    /// Returns a future that completes when the peer has closed its sending side, and has been quiet for at
+    /// least `grace`. The future keeps the socket open.
+    pub(crate) fn hung_up(&self, grace: Duration) -> impl Future<Output = ()> + use<> {
+        let stream = Rc::clone(&self.stream);
+        let traffic = self.traffic();
+        async move {
+            while traffic.quiet_since().elapsed() < grace || !stream.has_ended() {
+                Timer::after(grace).await;
+            }
+        }
+    }
+
     pub(crate) fn traffic(&self) -> Rc<SocketActivity> {
         Rc::clone(&self.traffic)
     }

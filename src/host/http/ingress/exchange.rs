@@ -25,6 +25,7 @@ use smol::channel::{Receiver, Sender};
 use super::ServerState;
 use crate::connections::timeout::timeout;
 use crate::event::ShellEvent;
+use crate::http::server::HangUp;
 
 pub(super) enum Answer {
     Taken(OfferOutcome),
@@ -148,7 +149,7 @@ async fn take(
 
     let wait = asked.wait;
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
-    let outcome = outcome(shared, &answers, begin, wait).await;
+    let outcome = outcome(shared, &answers, request.extensions().get(), begin, wait).await;
     drop(waiting);
 
     let mut counters = shared.counters.borrow_mut();
@@ -172,9 +173,9 @@ async fn take(
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
             // Do not send the reason: it quotes the program's code, and this port has no authentication.
-            // A method that replies with the failure of its question leaves no dead letter.
-            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why. If only \
-                a question of it has failed, there may be none, and `fogfun why` shows the reason";
+            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why. There is \
+                none if an operator has dropped it, or if only a question of it has failed, which `fogfun why` \
+                shows";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
@@ -229,10 +230,12 @@ fn hand_over(
     Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }
 
-/// Waits for the function's reply. If none arrives in time, returns whether the record was accepted.
+/// Waits for the function's reply. If none arrives in time or the client hangs up, returns whether the record
+/// was accepted.
 async fn outcome(
     shared: &ServerState,
     answers: &Receiver<Answer>,
+    hang_up: Option<&HangUp>,
     begin: Instant,
     wait: Option<Duration>,
 ) -> Answer {
@@ -247,7 +250,10 @@ async fn outcome(
                 // commit and answer before they stop.
                 std::future::pending::<()>().await;
             }
-            shared.server.until_stop().await;
+            match hang_up {
+                Some(hang_up) => smol::future::or(shared.server.until_stop(), hang_up.wait()).await,
+                None => shared.server.until_stop().await,
+            }
             None
         };
         let left = until.saturating_duration_since(Instant::now());

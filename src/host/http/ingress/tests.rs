@@ -19,7 +19,7 @@ use super::*;
 
 const YAML: &str = "\
 kind: fogfun.http.v1/ingress
-spec: {id: test/records, port: 1, payloadBytesMax: 4000}
+spec: {id: test/records, port: 1, payloadBytesMax: 4000, waitMax: 10 min}
 ---
 kind: io.statefun.playground.v1/egress
 spec: {port: 2, topics: [greetings]}
@@ -248,6 +248,19 @@ fn a_waiting_client_gets_202_if_no_reply_comes() {
     rig.hears(&mut client, "HTTP/1.1 202 Accepted\r\n");
     assert!(client.heard.contains("preference-applied: wait=1\r\n"), "{}", client.heard);
     assert_eq!(rig.count("requests_under_way"), 0);
+}
+
+#[test]
+fn a_waiting_client_that_hangs_up_frees_its_connection() {
+    let mut rig = Rig::new(LONG_TIMEOUTS);
+    let mut stream = TcpStream::connect(("127.0.0.1", rig.ports[0])).unwrap();
+    stream.write_all(post(PATH, &WAIT.replace("20", "600"), "hi").as_bytes()).unwrap();
+    let (request, _) = rig.next_taken();
+    exchange::taken(&rig.server.shared, request, OfferOutcome::Accepted);
+
+    drop(stream);
+    rig.run_until(|rig| rig.count("connections_open") == 0);
+    assert_eq!((rig.count("accepted"), rig.count("requests_under_way")), (1, 0));
 }
 
 #[test]
