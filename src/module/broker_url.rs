@@ -43,17 +43,16 @@ impl BrokerUrl {
 
         let (rest, web_socket_path) = if scheme.starts_with("ws") { split_path(rest)? } else { (rest, None) };
         if rest.contains('@') {
-            return wrong(
-                "a broker URL must not contain a user",
-                "write `user: …` and `passwordFile: …` beside it",
-            );
+            return Err(explain(rest, &UrlError::Credentials));
         }
         let authority = rest.strip_suffix('/').unwrap_or(rest);
         if authority.contains(['/', '?', '#']) {
             return wrong("a broker URL must end after the host and port", "remove the rest");
         }
 
-        let (host, port) = host_and_port(authority).map_err(|error| explain(authority, &error))?;
+        let path = web_socket_path.as_deref().unwrap_or_default();
+        let (host, port) =
+            host_and_port(authority).map_err(|error| explain(authority, &error.before_path(path)))?;
         if authority.starts_with('[') {
             check_ipv6(authority, &host)?;
         }
@@ -88,8 +87,12 @@ fn split_path(rest: &str) -> Result<(&str, Option<String>), (String, String)> {
 }
 
 fn explain(authority: &str, error: &UrlError) -> (String, String) {
-    let of_host = "write a host name or an IP address".to_owned();
+    let of_host = "write a host name in ASCII or an IP address, and a `:` before the port".to_owned();
     match error {
+        UrlError::Credentials => (
+            "a broker URL must not contain a user".to_owned(),
+            "write `user: …` and `passwordFile: …` beside it, in module.yaml".to_owned(),
+        ),
         UrlError::Port(_) => (error.to_string(), "a port is a number from 1 to 65535".to_owned()),
         UrlError::NoHost => ("`` is not a valid host".to_owned(), of_host),
         _ if authority.starts_with('[') || authority.matches(':').count() > 1 => bad_address(authority),
@@ -113,7 +116,7 @@ fn check_ipv6(authority: &str, host: &str) -> Result<(), (String, String)> {
 fn bad_address(authority: &str) -> (String, String) {
     (
         format!("`{authority}` is not a valid host and port"),
-        "put an IPv6 address in brackets: `mqtt://[::1]:1883`".to_owned(),
+        "write one `:` before the port, and put an IPv6 address in brackets: `[::1]:1883`".to_owned(),
     )
 }
 
@@ -161,6 +164,8 @@ mod tests {
             ("ws://a/b c", "the path has a character that a URL must encode"),
             ("ws://u@a/b", "a broker URL must not contain a user"),
             ("mqtt://u:p@a", "a broker URL must not contain a user"),
+            ("ws://u:p/w@a/b", "a broker URL must not contain a user"),
+            ("mqtt://localhost;1883", "`localhost;1883` is not a valid host"),
             ("mqtt://a/b", "a broker URL must end after the host and port"),
             ("mqtt://a:0", "`0` is not a valid port"),
             ("mqtt://a:+1", "`+1` is not a valid port"),

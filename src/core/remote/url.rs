@@ -68,7 +68,7 @@ impl Url {
     fn parse_tcp(tls: bool, rest: &str) -> Result<Self, UrlError> {
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at(end);
-        let (host, port) = host_and_port(authority)?;
+        let (host, port) = host_and_port(authority).map_err(|error| error.before_path(path))?;
         let server = ServerAddress::Tcp { host, port: port.unwrap_or(own_port(tls)) };
         Ok(Self { tls, server, path: absolute(path) })
     }
@@ -110,12 +110,22 @@ pub fn host_and_port(text: &str) -> Result<(String, Option<u16>), UrlError> {
         _ => return Err(UrlError::NoHost),
     };
 
+    // The library accepts `;` and `,`, but in a host they are typing errors.
+    if !host.starts_with('[') && !is_host_name(host) {
+        return Err(UrlError::Host(host.to_owned()));
+    }
+
     // The library takes an invalid port for a missing one.
     let port = match &text[host.len()..] {
         "" => None,
         rest => Some(parse_port(rest.strip_prefix(':').ok_or(UrlError::AfterBracket)?)?),
     };
     Ok((host.trim_matches(['[', ']']).to_owned(), port))
+}
+
+fn is_host_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    text.split_terminator('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed))
 }
 
 fn parse_port(text: &str) -> Result<u16, UrlError> {
@@ -163,6 +173,18 @@ pub enum UrlError {
     Port(String),
 }
 
+impl UrlError {
+    /// Returns the error for a host and port that `path` follows. A password with a `/` ends them early, and
+    /// must not be quoted as a port.
+    pub fn before_path(self, path: &str) -> Self {
+        if path.contains('@') && matches!(self, Self::Port(_) | Self::Host(_)) {
+            Self::Credentials
+        } else {
+            self
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -181,6 +203,7 @@ mod tests {
         for (text, expected) in [
             ("http://functions:8000/statefun", tcp(false, "functions", 8000, "/statefun")),
             ("HTTPS://example.org", tcp(true, "example.org", 443, "/")),
+            ("http://my_pi-2.local./@a", tcp(false, "my_pi-2.local.", 80, "/@a")),
             ("http://[::1]:8000?a=b", tcp(false, "::1", 8000, "/?a=b")),
             ("http+unix:///run/greeter.sock/statefun", unix(false, "/run/greeter.sock", "/statefun")),
             ("https+unix://run/a.sock", unix(true, "/run/a.sock", "/")),
@@ -216,8 +239,16 @@ mod tests {
             "http://[::1/",
             "http://x:+80/",
             "http://a%20b/",
+            "http://localhost;8001/",
+            "http://192,168.1.5/",
+            "http://a..local/",
         ] {
             assert!(Url::parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_password_with_a_slash_is_not_quoted() {
+        assert_eq!(Url::parse("http://user:s3/cret@localhost/x"), Err(UrlError::Credentials));
     }
 }
