@@ -33,11 +33,8 @@ pub(crate) enum SyntaxError {
     AfterQuote,
     #[error("this line is not UTF-8: {SAVE_AS_UTF_8}")]
     Encoding,
-    #[error(
-        "systemd would read this line differently: put a value with a backslash in single quotes, give a \
-         comment a line of its own, and leave out `export`"
-    )]
-    NotForSystemd,
+    #[error("systemd would read this line differently: {remedy}")]
+    NotForSystemd { remedy: &'static str },
     #[error("systemd would take the next line for a part of this comment: remove the backslash at its end")]
     ContinuedComment,
 }
@@ -68,16 +65,29 @@ enum Reader {
     Systemd,
 }
 
+impl Reader {
+    fn skip_blanks(self, text: &str) -> &str {
+        match self {
+            Self::Deploy => text.trim_start(),
+            Self::Systemd => text.trim_ascii_start(),
+        }
+    }
+
+    fn is_comment(self, line: &str) -> bool {
+        line.starts_with('#') || self == Self::Systemd && line.starts_with(';')
+    }
+}
+
 fn parse_for(reader: Reader, text: &str) -> Result<Variables, (usize, SyntaxError)> {
     // A CR in quotes belongs to the value, unless the file has no other line ends.
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
     let text = text.replace(line_end, "\n");
 
     let mut variables = Variables::new();
-    let mut rest = text.trim_start();
+    let mut rest = reader.skip_blanks(&text);
     while !rest.is_empty() {
         let number = text[..text.len() - rest.len()].matches(LINE_ENDS).count() + 1;
-        if rest.starts_with('#') {
+        if reader.is_comment(rest) {
             let (comment, after) = first_line(rest);
             if reader == Reader::Systemd && comment.ends_with('\\') {
                 return Err((number, SyntaxError::ContinuedComment));
@@ -90,12 +100,12 @@ fn parse_for(reader: Reader, text: &str) -> Result<Variables, (usize, SyntaxErro
             }
             let source = &rest[..rest.len() - after.len()];
             if reader == Reader::Systemd && as_systemd_reads(source).as_ref() != Some(&value) {
-                return Err((number, SyntaxError::NotForSystemd));
+                return Err((number, SyntaxError::NotForSystemd { remedy: remedy_for_systemd(source) }));
             }
             variables.insert(name.to_owned(), value);
             rest = after;
         }
-        rest = rest.trim_start();
+        rest = reader.skip_blanks(rest);
     }
     Ok(variables)
 }
@@ -103,8 +113,8 @@ fn parse_for(reader: Reader, text: &str) -> Result<Variables, (usize, SyntaxErro
 /// Returns the value of one assignment as systemd reads it, or `None` if systemd ignores the line. It knows
 /// no comment after a value, no `export`, and other escapes.
 fn as_systemd_reads(assignment: &str) -> Option<String> {
-    let (_, right) = assignment.split_once('=').filter(|(name, _)| is_name(name.trim_end()))?;
-    let right = right.trim();
+    let (_, right) = assignment.split_once('=').filter(|(name, _)| is_name(name.trim_ascii_end()))?;
+    let right = right.trim_ascii();
     let within = |quote| right.strip_prefix(quote)?.strip_suffix(quote);
     if let Some(value) = within('\'') {
         return Some(value.to_owned());
@@ -125,6 +135,18 @@ fn as_systemd_reads(assignment: &str) -> Option<String> {
         }
     }
     Some(value)
+}
+
+fn remedy_for_systemd(assignment: &str) -> &'static str {
+    if assignment.split_whitespace().next() == Some("export") {
+        "leave out `export`"
+    } else if assignment.contains(|letter: char| letter.is_whitespace() && !letter.is_ascii()) {
+        "remove its invisible space, which may have come from a web page"
+    } else if assignment.contains('\\') {
+        "put the value in single quotes, and begin a new line in place of a `\\n` that means a line break"
+    } else {
+        "give its comment a line of its own"
+    }
 }
 
 /// Returns the value in a form that [`parse`] reads back unchanged.
@@ -230,10 +252,18 @@ mod tests {
             let text = format!("# a comment\n{line}\n");
             assert_eq!(parse_for_systemd(&text), parse(&text), "{line}");
         }
-        for line in ["A=a # b", "A='a' # 'b'", "export A=1", r"A=C:\new", "A=a\\", r#"A="a\nb""#, r#"A="\`""#]
-        {
-            let text = format!("# a comment\n{line}\nB=1");
-            assert_eq!(parse_for_systemd(&text), Err((2, SyntaxError::NotForSystemd)), "{line}");
+        assert_eq!(parse_for_systemd("; a comment\nA=1"), parse("A=1"));
+
+        for (lines, remedy) in [
+            (&["A=a # b", "A='a' # 'b'"][..], "a line of its own"),
+            (&["export A=1"], "leave out `export`"),
+            (&[r"A=C:\new", "A=a\\", r#"A="a\nb""#, r#"A="\`""#], "in single quotes"),
+            (&["A=secret\u{a0}", "\u{a0}A=1"], "invisible space"),
+        ] {
+            for line in lines {
+                let (number, error) = parse_for_systemd(&format!("# a comment\n{line}\nB=1")).unwrap_err();
+                assert!(number == 2 && error.to_string().contains(remedy), "{line}: {error}");
+            }
         }
         assert_eq!(parse_for_systemd("# in C:\\\nA=1"), Err((1, SyntaxError::ContinuedComment)));
     }
