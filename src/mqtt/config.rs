@@ -74,6 +74,12 @@ impl SessionConfig {
         if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &[] }
     }
 
+    /// The QoS with which an entry of this ingress gets a record that was sent with `sent`. A broker lowers
+    /// it to that of the subscription, and the listener does not.
+    pub fn delivered_qos(&self, entry: &Subscription, sent: Qos) -> Qos {
+        if self.broker.is_listener() { sent } else { sent.min(entry.qos) }
+    }
+
     /// The egress's `giveUpAfter`: the age at which an unsent result becomes a dead letter. It is `None` for
     /// an egress at the node's own listener, where results never wait for a broker.
     pub fn give_up_after(&self) -> Option<Duration> {

@@ -28,7 +28,7 @@ use fogfun_core::value::message::{EgressRecord, Message};
 use fogfun_core::value::question::{Question, RawAnswer, is_refusal_status};
 use fogfun_core::{Address, Context, FunctionError, StatefulFunction, TypeName, TypedValue};
 use fogfun_module::{Application, Module, Specification};
-use fogfun_mqtt::config::Role;
+use fogfun_mqtt::config::{Qos, Role};
 use fogfun_mqtt::format::outbox_of;
 use jiff::Timestamp;
 use smol_str::SmolStr;
@@ -135,7 +135,7 @@ impl Harness {
     /// If no method takes the topic, the payload does not fit, a method fails, or ten records in a row reuse
     /// a message id.
     pub fn publish(&mut self, topic: &str, payload: impl AsRef<[u8]>) -> Result<Effects> {
-        let routed = inputs::record(&self.application, None, topic, payload.as_ref())?;
+        let routed = inputs::record(&self.application, None, topic, payload.as_ref(), Qos::ExactlyOnce)?;
         if routed.is_empty() {
             return Err(format!("no method handles the topic `{topic}`").into());
         }
@@ -417,7 +417,8 @@ impl Harness {
             let record = outbox_of(config, Some(sender), &value, MessageId::NONE)
                 .map_err(|error| error.to_string())?;
             self.effects.published.push(Sent::new(&record.topic, &record.payload));
-            let routed = inputs::record(&self.application, Some(session), &record.topic, &record.payload)?;
+            let routed =
+                inputs::record(&self.application, Some(session), &record.topic, &record.payload, record.qos)?;
             self.messages.extend(inputs::without_repeats(routed, self.now_ms, &mut self.seen)?);
         } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
             let envelope = Envelope::new(Some(sender.clone()), value, None);

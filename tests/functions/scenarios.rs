@@ -21,7 +21,9 @@ kind: fogfun.mqtt.v1/ingress
 spec:
   id: home/tills
   address: 'mqtt://${BROKER:-localhost}'
-  topics: [{topic: 'till/{id}', format: json, targets: [home/till], messageId: {jsonPointer: /uuid}}]
+  topics:
+    - {topic: 'till/{id}', format: json, targets: [home/till], messageId: {jsonPointer: /uuid}}
+    - {topic: 'kiosk/{id}', qos: 0, format: json, targets: [home/till], messageId: {jsonPointer: /uuid}}
 ";
 
 struct Scenario {
@@ -53,12 +55,15 @@ fn scenarios() -> Vec<Scenario> {
 
     let retained = says("retained records", &[("fresh/a", "stale"), ("any/a", "kept")], &["kept"]);
     let [one, two] = [r#"{"uuid": "one"}"#, r#"{"uuid": "two"}"#].map(|sale| ("till/a", sale));
+    let at_kiosk = ("kiosk/b", one.1);
     let too_large = "x".repeat(300_000);
     vec![
         in_python(Scenario { is_retained: true, ..retained }),
         says("a result matches an own filter", &[("loop/a/start", "go")], &["round 3"]),
         fails("a result does not fit an own filter", "meter/a/l1", "150"),
         says("a repeated message id", &[one, one, two], &["one is sale 1", "two is sale 2"]),
+        says("a repeat with QoS 0", &[at_kiosk, at_kiosk], &["one is sale 1", "one is sale 2"]),
+        says("a repeated result with QoS 0", &[("resell/c", one.1)], &["one is sale 1", "one is sale 2"]),
         fails("no message id", "till/a", "{}"),
         in_python(says("a field expires", &[("expire/a", "7")], &["None"])),
         in_python(says("a skipped record", &[("skip/a", "{}"), ("skip/a", r#"{"name": "ada"}"#)], &["ada"])),
@@ -156,6 +161,14 @@ impl Room {
     const SAID: Output<String> = Output::new("said/{id}");
     const AGAIN: Output<String> = Output::new("loop/{id}/again");
     const ALERT: Output<String> = Output::new("meter/{id}/alert");
+    #[egress(qos = 0)]
+    const SALE: Output<String> = Output::new("till/{id}");
+
+    #[on("resell/{id}")]
+    fn resell(&self, cx: &mut Cx<Self>, sale: String) {
+        cx.publish(Self::SALE, sale.clone());
+        cx.publish(Self::SALE, sale);
+    }
 
     #[on("loop/{id}/+")]
     fn looped(&mut self, cx: &mut Cx<Self>, text: String) {

@@ -33,11 +33,12 @@ pub(super) fn record(
     egress: Option<&DeclaredSettings<SessionConfig>>,
     topic: &str,
     payload: &[u8],
+    qos: Qos,
 ) -> Result<Vec<RoutedRecord>> {
-    let publish = ReceivedPublish {
+    let mut publish = ReceivedPublish {
         topic: topic.into(),
         payload: payload.to_vec().into(),
-        qos: Qos::ExactlyOnce,
+        qos,
         retain: false,
         is_queued: false,
         user_properties: Vec::new(),
@@ -51,6 +52,7 @@ pub(super) fn record(
     for session in application.mqtt().filter(|session| egress.is_none_or(|it| has_same_broker(session, it))) {
         let matching = routes::matching(session.subscriptions(), topic).enumerate();
         for (position, entry) in matching.filter(|(_, entry)| !entry.targets.is_empty()) {
+            publish.qos = session.delivered_qos(entry, qos);
             routed.push(route(&session.name, entry, position, &publish)?);
         }
     }

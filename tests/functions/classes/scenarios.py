@@ -18,6 +18,12 @@ class Room(Function, app=app):
     said = Output("said/{id}", str)
     again = Output("loop/{id}/again", str)
     alert = Output("meter/{id}/alert", str)
+    sale = Output("till/{id}", str, qos=0)
+
+    @on("resell/{id}")
+    def resell(self, sale: str) -> None:
+        self.sale(sale)
+        self.sale(sale)
 
     @on("loop/{id}/+")
     def looped(self, text: str) -> None:

@@ -55,6 +55,7 @@ struct InputRecord {
     entry: usize,
     topic: String,
     payload: String,
+    qos: u8,
     retained: bool,
     queued: bool,
     properties: Vec<(String, String)>,
@@ -101,7 +102,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
     let publish = ReceivedPublish {
         topic: record.topic.into(),
         payload,
-        qos: Qos::ExactlyOnce,
+        qos: ingress.delivered_qos(entry, Qos::from_number(record.qos).ok_or("there is no such QoS")?),
         retain: record.retained,
         is_queued: record.queued,
         user_properties: record.properties,
@@ -180,6 +181,7 @@ fn judge(module: &Specification, result: &EgressResult) -> Answer {
         return Ok(json!({
             "topic": record.topic.as_str(),
             "payload": BASE64_STANDARD.encode(&*record.payload),
+            "qos": record.qos as u8,
             "properties": record.properties,
             "entries": receivers.map(|(index, _)| index).collect::<Vec<_>>(),
         }));

@@ -46,7 +46,6 @@ from ._timetable import Due, Timetable, time_text
 
 # How often messages may cause further messages while no time passes.
 _HOPS_MAX = 10_000
-_ENDLESS = f"the functions keep sending each other messages or results: {_HOPS_MAX} in a row"
 
 
 class Harness:
@@ -192,10 +191,11 @@ class Harness:
             extend(total, self.deliver())
         return total
 
-    def request(self, path: str, body: Any = None) -> Effects:
+    def request(self, path: str, body: Any = None, *, properties: Sequence[Tuple[str, str]] = ()) -> Effects:
         """Posts to `/APP/CLASS/ID/METHOD` as a client that waits, and delivers the messages that follow.
 
-        Raises the `Refuse` that this client would get, once those messages are delivered.
+        `properties` are those that a proxy adds, such as `[("user", "ada")]`. Raises the `Refuse` that this
+        client would get, once those messages are delivered.
         """
         for function, members in self._classes.items():
             for method in members.methods.values():
@@ -203,6 +203,7 @@ class Harness:
                 if found and method.is_request:
                     message = message_to(function, unquote(found[1]), {} if body is None else body)
                     headers = encode_headers([("method", method.name), ("time", str(self._unix_ms()))])
+                    headers += encode_headers([(f"property.{name}", text) for name, text in properties])
                     return self._with_consequences(self._call(message, (CLIENT, "client"), headers))
         raise ValueError(f"no method with `@on_request` has the path `{path}`: write /APP/CLASS/ID/METHOD")
 
@@ -344,7 +345,13 @@ class Harness:
             finally:
                 refusals += self._refusals
                 self._refusals.clear()
-        raise RuntimeError(_ENDLESS)
+        raise self._endless()
+
+    def _endless(self) -> RuntimeError:
+        places = [f"`{result['topic']}`" for result, _ in self._returning[:1]]
+        places += [f"{message.target_typename}/{message.target_id}" for message, _ in self._waiting[:1]]
+        text = f"the functions keep sending each other messages or results: {_HOPS_MAX} in a row"
+        return RuntimeError(f"{text}, now to {places[0]}" if places else text)
 
     def _deliver_round(self, total: Effects) -> None:
         for _ in range(len(self._waiting)):
@@ -402,7 +409,7 @@ class Harness:
             self._group_by_sender()
             self._raise_window_error()
             self._deliver_round(total)
-        raise RuntimeError(_ENDLESS)
+        raise self._endless()
 
     def _raise_window_error(self) -> None:
         if self._window_errors:

@@ -87,6 +87,7 @@ class Incoming(NamedTuple):
     retained: bool
     queued: bool
     properties: Sequence[tuple[str, str]]
+    qos: int = 2
 
 
 def entries_for(module: Module, topic: str, broker: str | None) -> list[int]:
@@ -107,7 +108,13 @@ def returning(result: Any) -> Incoming:
     """Returns a result, as `Module.judge` describes it, as the record that a subscriber gets."""
     payload = base64.b64decode(result["payload"])
     return Incoming(
-        result["topic"], payload, None, retained=False, queued=False, properties=result["properties"]
+        result["topic"],
+        payload,
+        None,
+        retained=False,
+        queued=False,
+        properties=result["properties"],
+        qos=result["qos"],
     )
 
 
@@ -117,7 +124,7 @@ def route(module: Module, record: Incoming, entries: list[int]) -> Iterator[Rout
     properties = [(name, _to_bytes(text).decode(errors="replace")) for name, text in record.properties]
     envelope = {"topic": record.topic, "retained": bool(record.retained), "queued": record.queued}
     for position in entries:
-        decoded = module.decode(position, {**envelope, "properties": properties}, payload)
+        decoded = module.decode(position, {**envelope, "qos": record.qos, "properties": properties}, payload)
         if decoded is None:
             continue
 

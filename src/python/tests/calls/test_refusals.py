@@ -90,6 +90,11 @@ class Refusals(unittest.TestCase):
             self.assertEqual((effects.published, effects.delayed), ([], []))
             self.assertEqual(shop.state("shop/card", "a", "cents"), 0)
 
+    def test_a_method_can_refuse_by_the_user_that_a_proxy_has_named(self) -> None:
+        shop = Harness(load(KIOSK, ('"at most 100 €"', 'dict(self.record.properties)["user"]')))
+        with self.assertRaisesRegex(Refuse, "^ada$"):
+            shop.request("/shop/card/a/top_up", properties=[("user", "ada")])
+
     def test_the_harness_raises_it(self) -> None:
         with self.assertRaisesRegex(Refuse, "at most 100 €"):
             Harness(load(KIOSK)).request("/shop/card/a/top_up")

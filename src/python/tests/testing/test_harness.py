@@ -40,6 +40,15 @@ class Messages(unittest.TestCase):
         self.assertEqual(harness.deliver().egress, [("a/out", 1), ("a/out", 0)])
         self.assertEqual(harness.deliver().egress, [])
 
+    def test_the_error_for_endless_messages_names_a_receiver(self):
+        harness = Harness(program(count_down))
+        harness.send("a/f", "x", 9)
+        with (
+            mock.patch("fogfun.testing._harness._HOPS_MAX", 3),
+            self.assertRaisesRegex(RuntimeError, "3 in a row, now to a/f/6"),
+        ):
+            harness.deliver()
+
     def test_the_states_of_an_id_may_not_grow_beyond_a_body(self):
         def fill(context, message):
             setattr(context.storage, fogfun.value(message), bytes(200_000))
