@@ -27,6 +27,17 @@ fn node_of(home: &Home) -> Node {
     node
 }
 
+/// Lets the next start run this `app.py` on the stock binary, or without one the objects in Rust.
+fn use_program(node: &mut Node, python: Option<&str>) {
+    if let Some(code) = python {
+        node.set_binary(Path::new(env!("CARGO_BIN_EXE_fogfun")));
+        node.write_file("app.py", code);
+    } else {
+        node.set_binary(&node::example("objects"));
+        fs::remove_file(node.module_path().with_file_name("app.py")).unwrap();
+    }
+}
+
 fn start(node: &mut Node, variables: &[(&str, &str)]) {
     node.start_with(variables);
     node.wait_ready();
@@ -168,16 +179,8 @@ fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
     let url = depot.serve(|_| (200, "north"));
     let variables = [("OBJECTS", "parcel"), ("DEPOT", url.as_str())];
     let mut node = node_of(&home);
-    let app = node.module_path().with_file_name("app.py");
     let switch_to = |language: &str, node: &mut Node| {
-        let is_python = language == "Python";
-        node.set_binary(&if is_python {
-            env!("CARGO_BIN_EXE_fogfun").into()
-        } else {
-            node::example("objects")
-        });
-        if is_python { fs::write(&app, include_str!("../classes/parcel.py")) } else { fs::remove_file(&app) }
-            .unwrap();
+        use_program(node, (language == "Python").then_some(include_str!("../classes/parcel.py")));
         start(node, &variables);
     };
     let send = |topic: &str, payload: &str| ingress::send(home.broker.port, topic, payload, false);
@@ -212,6 +215,36 @@ fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
     }
     assert!(node.dead_letters().is_empty(), "{}", node.log_tail());
     assert!(!node.log().contains("is gone"), "{}", node.log_tail());
+}
+
+#[test]
+fn each_language_continues_the_history_of_the_other() {
+    let Some(home) = Home::new("out/#") else { return };
+    let mut node = node_of(&home);
+    let python = Some(include_str!("../classes/machine.py"));
+    let mut history = Vec::new();
+
+    // Each later turn replaces only some of the 100 samples, so the others must have been read.
+    for (program, readings) in [(python, 100), (None, 20), (python, 20), (None, 20)] {
+        use_program(&mut node, program);
+        start(&mut node, &[("OBJECTS", "plant")]);
+        for _ in 0..readings {
+            let sample = (history.len() as f64, 0.1 * history.len() as f64);
+            ingress::send(home.broker.port, "machine/press", &serde_json::to_string(&sample).unwrap(), false);
+            history.push(sample);
+        }
+
+        let newest = &history[history.len() - 100..];
+        wait_until("the newest samples are stored", WAIT_MAX, || stored_history(&node) == newest);
+        assert!(node.dead_letters().is_empty(), "{}", node.log_tail());
+        node.kill();
+    }
+}
+
+fn stored_history(node: &Node) -> Vec<(f64, f64)> {
+    let output = node.command(&["state", "export", "plant/machine", "--json"]);
+    let mut row: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    serde_json::from_value(row["recent"].take()).unwrap_or_default()
 }
 
 #[test]
