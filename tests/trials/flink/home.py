@@ -23,6 +23,7 @@ from fogfun import (
     Function,
     Key,
     Output,
+    Refuse,
     Reject,
     on,
     on_kafka,
@@ -267,6 +268,25 @@ class Stock(Function, app=app):
         if self.id == "broken":
             raise ValueError("broken")
         return self.sold
+
+
+class Desk(Function, app=app):
+    """Ends a request in each way. Each call that commits takes the next number."""
+
+    number: int = 0
+
+    @on_request
+    def rent(self, *, ending: str) -> Any:
+        if ending.startswith("later "):
+            reserve = Stock.of("bikes").reserve
+            return self.ask(reserve, 1, timeout=HOUR).then(self.reserved, ending.removeprefix("later "))
+        return self.reserved(0, ending)
+
+    def reserved(self, _sold: int | Failed, ending: str) -> Any:
+        self.number += 1
+        if ending == "failure":
+            raise Reject("broken")
+        return Refuse(f"not {self.number}", status=409) if ending == "refusal" else self.number
 
 
 class Order(Reporter, app=app):

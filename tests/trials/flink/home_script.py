@@ -72,6 +72,7 @@ def use_features(twins: Twins, turn: int) -> None:
     """Each turn continues the objects of the turn before, and creates some."""
     use_windows(twins, turn)
     use_questions(twins, turn)
+    repeat_requests(twins, turn)
     twins.send("in/house/await-tick", "now", "said/house tick")
     for door in ("old", f"new{turn}"):
         twins.send(f"door/{door}", "open", f"report/{door} openings: 1")
@@ -114,6 +115,22 @@ def use_questions(twins: Twins, turn: int) -> None:
     assert f'"{3 * (turn + 1)}"' in reply and reply.count("rejected: True") == 2, reply
     twins.send("in/ada/pay", 3600, "said/ada bank answered")
     twins.send("in/ada/knock", "now", "said/ada closed failed")
+
+
+def repeat_requests(twins: Twins, last_turn: int) -> None:
+    """Sends each request of this turn twice, and repeats those of the earlier turns."""
+    for turn in [*range(last_turn + 1), last_turn]:
+        for ending, start, status in (
+            ("reply", f"{4 * turn + 1}", 200),
+            ("refusal", f"not {4 * turn + 2}", 409),
+            ("failure", "the request failed", 500),
+            ("later reply", f"{4 * turn + 3}", 200),
+            ("later refusal", f"not {4 * turn + 4}", 409),
+            ("later failure", "the request failed", 500),
+        ):
+            reply = twins.request("desk/ada/rent", {"ending": ending}, key=f"{ending}-{turn}")
+            assert reply.startswith(start) and reply.endswith(f" {status}"), (ending, turn, reply)
+    claim("a repeated request gets its first reply, refusal or failure, also from a continuation")
 
 
 def set_timers(twins: Twins, group: str) -> None:
@@ -176,6 +193,7 @@ def move_and_continue(twins: Twins, move: Callable[[], None]) -> None:
     twins.restart(lambda: None)
     twins.expect("said/boot started", 4)
     assert twins.request("chamber/hall/total", {"factor": 1}) == "2 200"
+    repeat_requests(twins, 1)
 
 
 def check_differences(twins: Twins) -> None:

@@ -111,9 +111,11 @@ class Twins:
         for twin in self.both:
             twin.await_count(beginning, count)
 
-    def request(self, path: str, body: object) -> str:
+    def request(self, path: str, body: object, key: str | None = None) -> str:
         """Returns the reply and its status, which must be the same from both."""
         options = ["-s", "-w", " %{http_code}", "-H", "prefer: wait=60", "--json", json.dumps(body)]
+        if key:
+            options += ["-H", f"idempotency-key: {key}"]
         urls = [f"127.0.0.1:{twin.variables['HTTP_PORT']}/home/{path}" for twin in self.both]
         moved, stayed = (self.bed.run("curl", *options, url).stdout for url in urls)
         assert moved == stayed, (path, moved, stayed)

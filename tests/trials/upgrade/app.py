@@ -1,6 +1,6 @@
 """Each meter counts on two outputs and two fields. The topic of `power` crosses that of `alarm`."""
 
-from fogfun import App, Field, Function, Output, on
+from fogfun import App, Field, Function, Output, on, on_request
 
 app = App("home")
 
@@ -21,3 +21,12 @@ class Meter(Function, app=app):
         self.alarm(self.total)
         self.valve(self.total)
         Meter.of(self.id).count_to(last)
+
+
+class Desk(Function, app=app):
+    rentals: int = 0
+
+    @on_request
+    def rent(self) -> int:
+        self.rentals += 1
+        return self.rentals

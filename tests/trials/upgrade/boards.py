@@ -37,7 +37,11 @@ spec: {file: app.py}
 kind: fogfun.mqtt.v1/broker
 spec:
   address: mqtt://127.0.0.1:%d
+---
+kind: fogfun.http.v1/ingress
+spec: {id: home/http, port: "${PORT}"}
 """
+REPEATED = '{"status":"repeated"}'
 
 
 class Version(NamedTuple):
@@ -145,6 +149,27 @@ def try_last_release(bed: Bed, new: Version, old: Version) -> None:
         cluster.crash_while_sending()
         cluster.check_results(situation)
     cluster.check_order_of_outputs()
+
+
+def try_repeats(bed: Bed, new: Version, old: Version) -> None:
+    """The last release gives no reply to a repeat, but keeps those that a newer board has stored."""
+    cluster = Cluster(bed, old)
+    newer, later, older = cluster.standbys_first()
+    cluster.install(newer, new)
+
+    cluster.hand_over(older)
+    assert [older.rent("a"), older.rent("a")] == ["1", REPEATED]
+    cluster.hand_over(newer)
+    assert [newer.rent("a"), newer.rent("b"), newer.rent("b")] == [REPEATED, "2", "2"]
+    cluster.hand_over(older)
+    assert [older.rent("b"), older.rent("c")] == [REPEATED, "3"]
+    claim("beside the last release, a repeated request counts once, and gets its reply from a new board")
+
+    cluster.crash_all()
+    cluster.install(later, new)
+    cluster.hand_over(later)
+    assert [later.rent("b"), later.rent("d")] == ["2", "4"]
+    claim("a board that has stored a reply with the last release gives it after its upgrade")
 
 
 class Cluster:
@@ -263,7 +288,7 @@ class Board(Node):
         self.links = Version(f"{bed.directory}/{name}-fogfun", f"{bed.directory}/{name}-sources")
         self.switch_to(version)
         through = ["env", f"PYTHONPATH={self.links.sources}/src/python"]
-        super().__init__(bed, self.links.program, name, "module.yaml", *options, through=through)
+        super().__init__(bed, self.links.program, name, "module.yaml", *options, through=through, ports=["PORT"])
 
     def switch_to(self, version: Version) -> None:
         for link, target in zip(self.links, version):
@@ -276,6 +301,13 @@ class Board(Node):
 
     def run(self, *command: str) -> subprocess.CompletedProcess[str]:
         return self.bed.run(self.program, *command, "--data", self.name)
+
+    def rent(self, key: str) -> str:
+        """Returns the body of the answer. Curl repeats the request while the board is not ready for it."""
+        options = ["--silent", "--fail", "--retry", "8", "--retry-all-errors", "--json", "{}"]
+        headers = ["-H", "prefer: wait=30", "-H", f"idempotency-key: {key}"]
+        url = f"127.0.0.1:{self.ports['PORT']}/home/desk/a/rent"
+        return str(self.bed.run("curl", *options, *headers, url).stdout.strip())
 
     def cluster_status(self) -> dict[str, Any]:
         return self.status().get("node", {}).get("cluster", {})
@@ -292,7 +324,7 @@ class Board(Node):
 
 
 PARTS_FROM_0_1_2 = {"jump": try_jump, "one-new": try_one_new, "two-new": try_two_new}
-PARTS = {**PARTS_FROM_0_1_2, "last": try_last_release}
+PARTS = {**PARTS_FROM_0_1_2, "last": try_last_release, "repeats": try_repeats}
 
 
 def main(arguments: list[str]) -> None:
