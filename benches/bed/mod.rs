@@ -18,10 +18,12 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use bytes::{Bytes, BytesMut};
 use embassy_time::{Duration, Instant};
 use fogfun::Module;
-use fogfun::connector::io::SocketRequest;
+use fogfun::connector::io::{DriverMessage, SocketRequest};
 use fogfun::engine::coordinator::CoordinatorInput;
 use fogfun::engine::start::{EngineConfig, LogReplay};
 use fogfun::engine::{Engine, RoutedInput};
+use fogfun::http::config::HttpConfig;
+use fogfun::http::connector::{AcceptRequest, PostedRecord};
 use fogfun::module::{self, Application, Specification};
 use fogfun::mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun::mqtt::codec::{ConnAck, Packet, PublishRef, write, write_publish};
@@ -48,6 +50,7 @@ pub struct Counts {
     pub section_bytes: u64,
     pub published: u64,
     pub acknowledged: u64,
+    pub replied: u64,
     pub events: u64,
 }
 
@@ -58,6 +61,7 @@ enum StoreSide {
 
 pub struct Bed {
     pub board: Engine<LmdbReader, NoMonitor>,
+    pub base: LmdbReader,
     store: StoreSide,
     application: Arc<Application>,
     connections: Vec<Option<ConnectionNumber>>,
@@ -126,6 +130,7 @@ impl Bed {
         let sessions = application.at_brokers.len();
         Self {
             board: Engine { coordinator, workers },
+            base: reader,
             store: if plan.is_real_time {
                 on_thread(store, wake_up)
             } else {
@@ -199,6 +204,14 @@ impl Bed {
         self.tell(owner, input);
     }
 
+    /// Passes a request to the HTTP ingress, as its server does.
+    pub fn post(&mut self, request: u64, record: PostedRecord) {
+        let (connector, _) = self.application.connectors_of_kind::<HttpConfig>()[0];
+        let owner = Placement::new(self.board.workers.len()).owner_of(record.target.id());
+        let message = DriverMessage::new(AcceptRequest { request, record });
+        self.tell(owner, WorkerInput::DriverMessage { connector, message });
+    }
+
     /// Goes on until ingress and egress are connected and nothing is left to commit.
     pub fn settle(&mut self) {
         for _ in 0..200 {
@@ -248,6 +261,7 @@ impl Bed {
             ShellRequest::Socket { connector, request: SocketRequest::Transmit { bytes, .. } } => {
                 answer(&bytes, &mut self.answers[connector.0], &mut self.counts);
             }
+            ShellRequest::Replied { .. } => self.counts.replied += 1,
             ShellRequest::Call(call) => self.calls.push((worker, call)),
             ShellRequest::Event { kind, text } => {
                 self.counts.events += 1;
