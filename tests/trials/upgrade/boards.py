@@ -288,7 +288,9 @@ class Board(Node):
         self.links = Version(f"{bed.directory}/{name}-fogfun", f"{bed.directory}/{name}-sources")
         self.switch_to(version)
         through = ["env", f"PYTHONPATH={self.links.sources}/src/python"]
-        super().__init__(bed, self.links.program, name, "module.yaml", *options, through=through, ports=["PORT"])
+        super().__init__(
+            bed, self.links.program, name, "module.yaml", *options, through=through, ports=["PORT"]
+        )
 
     def switch_to(self, version: Version) -> None:
         for link, target in zip(self.links, version):
