@@ -141,6 +141,16 @@ fn the_harness_of_rust_has_the_outcome_of_each_scenario() {
     }
 }
 
+#[test]
+fn at_the_listener_a_record_keeps_its_qos_whatever_its_entry_says() -> Result {
+    let module = TILLS.replace("'mqtt://${BROKER:-localhost}'", "listener");
+    let mut harness = Harness::with_module(App::new("home").with::<Till>(), &module)?;
+
+    assert_eq!(harness.publish("kiosk/b", r#"{"uuid": "one"}"#)?.published.len(), 1);
+    assert_eq!(harness.publish("kiosk/b", r#"{"uuid": "one"}"#)?.published.len(), 0);
+    Ok(())
+}
+
 fn play_in_rust(scenario: &Scenario) -> Result<Vec<String>> {
     let mut harness = Harness::with_module(App::new("home").with::<Room>().with::<Till>(), TILLS).unwrap();
     let mut published = Vec::new();
