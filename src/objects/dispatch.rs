@@ -23,7 +23,8 @@ use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{
     ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
 };
-use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
+use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TASK_TYPENAME, TIMEOUT_TYPENAME};
+use fogfun_core::admin::rejection;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::replies::REFUSED;
@@ -48,7 +49,7 @@ use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
 use crate::former_removals::{Rest, end_or_remove, follow_windows};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
-use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
+use crate::questions::{self, ReplyTo, StoredQuestion};
 use crate::rejection::{is_rejection, refused_status};
 use crate::served_class::ServedClass;
 
@@ -334,9 +335,18 @@ impl MethodDispatcher {
         take: impl FnOnce(&mut Context<'_>) -> Result<Vec<StoredQuestion>, FunctionError>,
     ) -> HandlerResult {
         let asker = Entered::for_ticket(context, || questions::listed_name(message))?;
+        let given_up = rejection::split(message);
         self.on_object(context, asker, |this, context| {
             for question in take(context)? {
                 let continuation = question.continuation()?;
+                if let Some((reason, _)) = &given_up {
+                    // The node could not remove the reason from the step of an ended object.
+                    let rejected =
+                        rejection::add(&continuation, reason).filter(|_| this.life == Life::Present);
+                    context.send(context.self_address().clone(), rejected.unwrap_or(continuation))?;
+                    continue;
+                }
+
                 let checkpoint = context.checkpoint();
                 let run = AssertUnwindSafe(|| this.on_continuation(context, &continuation));
                 if !catch_unwind(run).is_ok_and(|result| settle(context, result).is_ok()) {
@@ -503,6 +513,9 @@ impl MethodDispatcher {
             return self.close(context, message, |context| {
                 questions::on_carried_timeout(context, &ticket, question)
             });
+        }
+        if let Some((reason, _)) = rejection::split(message) {
+            return Err(FunctionError::terminal(reason).into());
         }
 
         let StoredQuestion { then, answers, reply, .. } = question;

@@ -28,6 +28,6 @@ pub(crate) use answers::{listed_name, on_answer, on_carried_timeout, on_outcome,
 pub(crate) use asking::{Question, ask, has_asked, is_timeout};
 pub(crate) use carried::open_tickets;
 pub(crate) use open_questions::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
-pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};
+pub(crate) use tasks::{TASKS_STATE, TaskCall};
 pub use types::{Answer, Ask};
 pub(crate) use types::{Answers, Part};

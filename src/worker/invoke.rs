@@ -7,7 +7,7 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ended::overtakes;
 use fogfun_core::admin::failure::Failure;
-use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
+use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText, rejection};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
@@ -30,7 +30,6 @@ use super::io::AddressedEnvelope;
 use super::io::ConnectorIndex;
 use super::mailbox::{Mailbox, WaitingMessage, key_of};
 use super::operations::{OperationKey, PendingOperation};
-use super::rejected_continuation::without_rejection;
 use super::states::EntriesToDelete;
 use super::tokens::DUE_MS_MAX;
 use super::{CONNECTOR_TYPE, InvocationMonitor, SendOutcome, Worker};
@@ -463,7 +462,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 
     /// Stops suspecting a message of crashing the process, once it was processed or became a dead letter. A
     /// later equal message is then invoked normally.
-    fn clear_suspect(&mut self, now: Instant, address_hash: u64, message_hash: u64) {
+    pub(super) fn clear_suspect(&mut self, now: Instant, address_hash: u64, message_hash: u64) {
         let suspects = &mut self.config.suspects;
         let before = suspects.len();
         suspects
@@ -506,8 +505,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.park(at);
     }
 
-    /// Makes an instance's first message a dead letter. If its function's dead letters are full and the
-    /// module forbids drops, the message stays in its mailbox and is retried.
+    /// Makes a dead letter of an instance's first message, or of the continuation that it would run. If its
+    /// function's dead letters are full and the module forbids drops, the message stays and is retried.
     pub(crate) fn give_up(&mut self, now: Instant, at: InstanceIndex, failure: Failure) {
         let reason = &failure.to_string();
         let instance = self.instances.at(at);
@@ -521,6 +520,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.outputs.event(AlarmKind::DeadLettersFull, EventText::from_address(&address, &reason));
             return;
         }
+        if self.reject_continuation(now, at, &failure.cause) {
+            return self.instances.queue_next(at);
+        }
+
         self.context(now, at).0.record_dead_letter(reason);
         self.consume_first(now, at);
         if let Some(waiting) = self.instances.at(at).mailbox.pop()
@@ -586,7 +589,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return;
         }
 
-        if let Some(value) = without_rejection(&letter.value) {
+        if let Some((_, value)) = rejection::split(&letter.value) {
             letter.value = value;
         }
         let dead =

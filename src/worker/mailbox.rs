@@ -17,6 +17,7 @@ use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
 use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::rejection;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -24,7 +25,7 @@ use fogfun_core::state::key::{Key, KeyKind, address_prefix};
 use fogfun_core::state::value::{
     TimerCancellationTag, decode_closed_window, decode_envelope, encode_tagged_envelope,
 };
-use fogfun_core::value::Address;
+use fogfun_core::value::{Address, TypedValue};
 pub(crate) use message::WaitingMessage;
 use timers::CancellableTimers;
 use windows::ClosedWindows;
@@ -236,6 +237,15 @@ impl Mailbox {
         self.leading().front().is_some_and(|first| self.timers.is_last_attempt(first.arrival))
     }
 
+    /// Gives the oldest message another value. If the message is stored already, the stored one stays.
+    pub(crate) fn replace_first(&mut self, value: TypedValue) {
+        if let Some(first) = self.front.front_mut() {
+            self.memory_bytes -= first.memory_bytes();
+            first.envelope.value = value;
+            self.memory_bytes += first.memory_bytes();
+        }
+    }
+
     /// Removes the first message like [`pop`](Self::pop), without returning it.
     #[inline]
     pub(crate) fn forget_first(&mut self) {
@@ -318,6 +328,10 @@ impl Mailbox {
         if self.windows.is_some() {
             self.change_windows(|windows| windows.spill(keep));
         }
+
+        // The base may lack the reason that the first message has got.
+        let is_rejected = self.front.front().is_some_and(|it| rejection::split(&it.envelope.value).is_some());
+        let keep = keep.max(usize::from(is_rejected));
 
         let mut freed = 0;
         let mut range = self.spilled;

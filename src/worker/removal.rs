@@ -78,7 +78,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // Search for the stored states, because the function does not know those that an earlier version
         // wrote.
         let names = StateSearch::new(now, &self.storage, &self.instances).state_names(&address)?;
-        let has_questions = names.iter().any(|name| name == questions::STATE || name == ended::STATE);
+        let has_questions = names.iter().any(|name| is_state_with_questions(name));
         for name in names {
             if removal.clears(&name) && effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
@@ -152,6 +152,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.journal.outdate_baselines();
         Ok(true)
     }
+}
+
+/// Whether an object keeps its open questions in this state, or those of the ended objects of its id.
+pub(super) fn is_state_with_questions(name: &str) -> bool {
+    name == questions::STATE || name == ended::STATE
 }
 
 /// Returns why an operator must not cancel a timer, if the runtime of its object has set it.

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
+use fogfun_core::admin::carried;
 use fogfun_core::admin::ended::{self, Ended};
 use fogfun_core::admin::questions::{self, CONTINUATION_TYPENAME, TIMEOUT_TYPENAME, TOKEN_PREFIX};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
-use fogfun_core::value::question::{ANSWER_TYPENAME, RawAnswer};
+use fogfun_core::value::question::RawAnswer;
 use fogfun_core::value::{Address, TypedValue};
 use serde::Deserialize;
 
@@ -82,9 +83,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 fn ticket_of(value: &TypedValue) -> Option<String> {
     match &*value.typename {
         TIMEOUT_TYPENAME => RawAnswer::ticket_of(value),
-        // The ticket of an answer also says which of the question's answers it is.
-        ANSWER_TYPENAME => Some(RawAnswer::ticket_of(value)?.rsplit_once('.')?.0.to_owned()),
-        _ => None,
+        _ => carried::question_of(value),
     }
 }
 

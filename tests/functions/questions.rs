@@ -11,6 +11,7 @@ use crate::support::wait_until;
 
 const APP: &str = "
 from __future__ import annotations
+import os
 from typing import List, Optional
 from fogfun import App, Failed, Function, Output, Reject, on_request
 app = App('home')
@@ -46,6 +47,15 @@ class Order(Function, app=app):
         if len(RUNS) == 1:
             raise Reject('too early')
         self.last = f'{answer} in run {len(RUNS)}'
+    @on_request
+    def risk(self, how: str):
+        return self.ask(self.hold, timeout=600).then(self.risked, how)
+    def risked(self, answer: str | Failed, how: str):
+        if not os.path.exists(os.path.dirname(__file__) + '/mended'):
+            if how == 'exit':
+                os._exit(1)
+            self.last = 'x' * 20_000_000
+        return answer
     @on_request
     def flood(self, _: str):
         return self.ask(self.hold_all, timeout=600).then(self.paid)
@@ -260,4 +270,22 @@ fn p9_a_continuation_that_rejects_runs_again_only_when_its_dead_letter_is_retrie
 
     assert!(stage.node.command(&["dlq", "retry", "home/order/a"]).status.success());
     assert_eq!(stage.ask("order/a/noted", "-"), "held in run 2");
+}
+
+#[test]
+fn p10_a_continuation_that_exits_or_stores_too_much_is_the_dead_letter_and_no_timeout_follows() {
+    let Some((stage, _bank)) = with_bank() else { return };
+    let request =
+        |how| stage.post(&format!("order/{how}/risk"), "prefer: wait=30\r\nidempotency-key: k\r\n", how);
+    for how in ["state", "exit"] {
+        wait_until("the client has a failure", WAIT_MAX, || request(how).starts_with("HTTP/1.1 500"));
+    }
+    assert_eq!(stage.node.dead_letters().len(), 2);
+    assert!(!stage.says(&["timers"]).contains("risked"));
+
+    stage.node.write_file("mended", "");
+    for how in ["state", "exit"] {
+        assert!(stage.node.command(&["dlq", "retry", &format!("home/order/{how}")]).status.success());
+        wait_until("the client has the answer", WAIT_MAX, || request(how).ends_with("held"));
+    }
 }

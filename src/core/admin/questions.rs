@@ -10,6 +10,8 @@ use crate::value::request::{HttpRequest, REQUEST_TYPENAME};
 pub const STATE: &str = "_questions";
 pub const STATE_TYPENAME: &str = "fogfun.types/questions";
 pub const TASKS_TYPENAME: &str = "fogfun.types/tasks";
+/// The type name of the request with which a task is started as an async operation.
+pub const TASK_TYPENAME: &str = "fogfun.types/task";
 pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
 pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The prefix of the cancellation tokens of the timers that time out questions.

@@ -9,7 +9,7 @@
 //! - A task that is still queued is removed at its timeout. So no task starts after its timeout, and the
 //!   unanswered questions bound the list.
 
-use fogfun_core::admin::questions::TASKS_TYPENAME;
+use fogfun_core::admin::questions::{TASK_TYPENAME, TASKS_TYPENAME};
 use fogfun_core::{Context, FunctionError, TypeName};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -19,8 +19,6 @@ use crate::Result;
 use crate::encoding::json_value;
 
 pub(crate) const TASKS_STATE: &str = "_tasks";
-/// The type name of the request with which a task is started as an async operation.
-pub(crate) const TASK_TYPENAME: &str = "fogfun.types/task";
 const STATE: SmolStr = SmolStr::new_static(TASKS_STATE);
 
 #[derive(Serialize, Deserialize)]

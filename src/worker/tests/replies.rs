@@ -2,20 +2,27 @@
 
 use std::time::Duration;
 
-use fogfun_core::admin::AdminRequest;
+use fogfun_core::Value;
 use fogfun_core::admin::objects::{ObjectAsk, ObjectRequest};
+use fogfun_core::admin::questions::TIMEOUT_TYPENAME;
+use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
 use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
+use fogfun_core::function::OperationResult;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::value::Address;
+use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{Headers, METHOD};
+use fogfun_core::value::question::ANSWER_TYPENAME;
+use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::connector::{CommitNotice, PostedRecord};
 use fogfun_module::Module;
-use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Result, Service, State, function};
+use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Result, Service, State, Task, function};
 
 use super::bench::*;
 use super::linked::application;
+use crate::invocation::envelope_hash;
 use crate::io::ShellRequest;
+use crate::{CRASHES_MAX, Suspect};
 
 /// A request's text is its reply, or says that it fails, or names an id that replies in its place.
 fn bench_with(workers: usize, limits: WorkerLimits) -> Bench {
@@ -61,7 +68,10 @@ fn heard(bench: &mut Bench) -> Vec<String> {
         ShellRequest::Replied { value, .. } => value.get::<String>().unwrap(),
         other => panic!("{other:?}"),
     };
-    let is_for_egress = |output: &ShellRequest| matches!(output, ShellRequest::DriverMessage { message, .. } if message.get::<CommitNotice>().is_none());
+    let is_for_egress = |output: &ShellRequest| match output {
+        ShellRequest::DriverMessage { message, .. } => message.get::<CommitNotice>().is_none(),
+        _ => false,
+    };
     bench.heard_over_http().into_iter().filter(|output| !is_for_egress(output)).map(words).collect()
 }
 
@@ -122,6 +132,7 @@ struct Locker {}
 #[function("test/a")]
 impl Locker {
     const NOWHERE: Service<String, String> = Service::post("test/nowhere", "http://nowhere/");
+    const MOTOR: Task<String, String> = Task::new("test/motor", Ok);
 
     /// The text says who is asked, and whether the object ends at once or in the continuation.
     #[on_request]
@@ -129,6 +140,9 @@ impl Locker {
         let timeout = Duration::from_hours(1);
         if text == "answered" {
             return cx.ask_and_reply(Self::of("other").echo(text), timeout, cx.me().answered());
+        }
+        if text == "task" {
+            return cx.ask_and_reply(Self::MOTOR.with(text), timeout, cx.me().answered());
         }
         if text == "ended" {
             cx.forget();
@@ -181,8 +195,6 @@ fn an_operators_removal_ends_the_wait_for_each_continuation() {
 
 #[test]
 fn dropping_the_answer_or_the_timeout_of_its_question_ends_the_wait() {
-    let drop_all =
-        || AdminRequest::MessageDrop { function_type: "test/a".to_owned(), id: Some("x".to_owned()) };
     let mut bench = lockers();
 
     // The request runs, and then the asked method.
@@ -198,6 +210,120 @@ fn dropping_the_answer_or_the_timeout_of_its_question_ends_the_wait() {
     bench.ask_all(drop_all());
     bench.live();
     assert_eq!(heard(&mut bench), ["failed"]);
+}
+
+#[test]
+fn dropping_the_answer_to_a_carried_question_ends_the_wait() {
+    let mut bench = with_backlog();
+    bench.take(request("carried", "answered"));
+    run_until(&mut bench, ANSWER_TYPENAME);
+    bench.ask_all(drop_all());
+    bench.live();
+    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+}
+
+/// The object has so many open questions that the next ones carry their continuations.
+fn with_backlog() -> Bench {
+    let mut bench = lockers();
+    for key in 0..100 {
+        post(&mut bench, request(&key.to_string(), "open"));
+    }
+    bench
+}
+
+fn drop_all() -> AdminRequest {
+    AdminRequest::MessageDrop { function_type: "test/a".to_owned(), id: Some("x".to_owned()) }
+}
+
+/// Runs until the object's first message has this type. Returns that as a suspect of too many crashes.
+fn run_until(bench: &mut Bench, typename: &str) -> Suspect {
+    for _ in 0..10 {
+        if let Some(locker) = bench.workers[0].instances.get(&address("test/a", "x"))
+            && let Some(first) = locker.mailbox.in_memory().next()
+            && first.envelope.value.typename == typename
+        {
+            let message_hash = envelope_hash(&first.envelope);
+            return Suspect { address_hash: locker.hash, message_hash, ends: CRASHES_MAX };
+        }
+        bench.run(0, 1);
+    }
+    panic!("no message is a {typename}");
+}
+
+/// Lets the worker give up the next message of this type. The mailbox is evicted at once.
+fn give_up(bench: &mut Bench, typename: &str) {
+    let suspect = run_until(bench, typename);
+    bench.commit();
+    bench.fold();
+    let worker = &mut bench.workers[0];
+    worker.config.suspects.push(suspect);
+    worker.run(bench.now, 1);
+
+    let index = worker.instances.find(&address("test/a", "x")).unwrap();
+    worker.instances.at(index).spill(worker.epochs.folded(), 0);
+    bench.live();
+}
+
+/// Returns what a repeat gets after the time of the timeout, and after a retry of the dead letters.
+fn repeats(bench: &mut Bench, text: &str) -> [String; 2] {
+    bench.pass_time(Duration::from_hours(2));
+    bench.live();
+    heard(bench);
+    let before = post(bench, request("k", text)).remove(0);
+
+    bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+    bench.live();
+    heard(bench);
+    [before, post(bench, request("k", text)).remove(0)]
+}
+
+#[test]
+fn p10_the_continuation_of_an_answer_that_is_given_up_runs_only_as_a_retried_dead_letter() {
+    for mut bench in [lockers(), with_backlog()] {
+        bench.take(request("k", "answered"));
+        give_up(&mut bench, ANSWER_TYPENAME);
+        assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+        assert_eq!(bench.workers[0].config.suspects, []);
+        assert_eq!(repeats(&mut bench, "answered"), ["failed", "answered"]);
+    }
+}
+
+#[test]
+fn an_answer_that_cannot_even_close_its_question_is_the_dead_letter() {
+    let mut bench = lockers();
+    bench.take(request("k", "answered"));
+    for _ in 0..2 {
+        let suspect = run_until(&mut bench, ANSWER_TYPENAME);
+        bench.workers[0].config.suspects.push(suspect);
+        bench.run(0, 1);
+    }
+    bench.live();
+    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+
+    bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+    bench.live();
+    assert_eq!(heard(&mut bench), ["answered"]);
+}
+
+#[test]
+fn p10_the_outcome_of_a_task_is_given_up_as_an_answer_is() {
+    let mut bench = lockers();
+    post(&mut bench, request("k", "task"));
+    bench.end_operation(Ok(TypedValue::new(JSON_TYPENAME, br#""task""#.to_vec())));
+    give_up(&mut bench, OperationResult::TYPENAME);
+    assert_eq!(repeats(&mut bench, "task"), ["failed", "task"]);
+}
+
+#[test]
+fn p10_a_timeout_that_is_given_up_closes_its_question() {
+    let mut bench = lockers();
+    post(&mut bench, request("k", "open"));
+    bench.pass_time(Duration::from_hours(2));
+    give_up(&mut bench, TIMEOUT_TYPENAME);
+    assert_eq!(heard(&mut bench), ["failed"]);
+
+    bench.fold();
+    assert_eq!(bench.stored(|key| matches!(key, Key::State { id: "x", .. })), 0);
 }
 
 #[test]

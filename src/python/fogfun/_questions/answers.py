@@ -8,6 +8,9 @@
     if that fails: ─── continuation (to itself) ─▶ attempts and a dead letter, as for any message
     if it rejects: ─── the same, with `rejection` ▶ a dead letter, without running again
 
+If the continuation ends the process or exceeds a limit, the node repeats the answer or the timeout with a
+`rejection`. That closes the ticket, and the continuation counts as rejected.
+
 Invariants:
 - Only the call that closes a ticket runs or sends its continuation. So that runs exactly once.
 - A continuation that fails leaves its ticket closed. Otherwise the timeout would overtake its answer.
@@ -75,11 +78,13 @@ class Answers:
                 f"{self._members.cls.__name__} has lost the continuation of a question that was open: put it"
                 " back, and retry the dead letter"
             )
+
+        rejection = content.pop("rejection", None)
         if typename == ANSWER:
-            return self._on_answer(context, content)
+            return self._on_answer(context, content, rejection)
         if typename == CONTINUATION:
-            return self._on_carried_timeout(context, content)
-        return self._on_timeout(context, content["ticket"])
+            return self._on_carried_timeout(context, content, rejection)
+        return self._on_timeout(context, content["ticket"], rejection)
 
     def _on_question(self, context: Any, question: dict[str, Any]) -> Any:
         method = self._named(question["call"]["method"])
@@ -110,7 +115,7 @@ class Answers:
 
         return self._attempt(context, body, reply, on_error, undoes_all=True)
 
-    def _on_answer(self, context: Any, answer: Answer) -> Any:
+    def _on_answer(self, context: Any, answer: Answer, rejection: str | None) -> Any:
         ticket, _, suffix = answer.pop("ticket").rpartition(".")
         quote = answer.pop("question", "") or "a question"
         enter_asker(context, ticket if suffix.isdigit() else series_of(ticket))
@@ -130,7 +135,7 @@ class Answers:
         question["answers"][number] = answer
         if None not in question["answers"]:
             context.cancel_delayed_message(TOKEN_PREFIX + ticket)
-            return self._close(context, questions, question)
+            return self._close(context, questions, question, rejection)
         questions.add(ticket, question)
         if questions.excess() > 0:
             failure = question["answers"][number] = too_large(answer)
@@ -139,7 +144,7 @@ class Answers:
             questions.add(ticket, question)
         return questions.store()
 
-    def _on_timeout(self, context: Any, ticket: str) -> Any:
+    def _on_timeout(self, context: Any, ticket: str, rejection: str | None) -> Any:
         """Flink fires a timer that was cancelled after it had fallen due."""
         enter_asker(context, ticket)
         questions = OpenQuestions(context)
@@ -148,14 +153,14 @@ class Answers:
             return None
         answers = question["answers"]
         answers[:] = [{"failure": TIMED_OUT} if answer is None else answer for answer in answers]
-        return self._close(context, questions, question)
+        return self._close(context, questions, question, rejection)
 
-    def _on_carried_timeout(self, context: Any, question: dict[str, Any]) -> Any:
+    def _on_carried_timeout(self, context: Any, question: dict[str, Any], rejection: str | None) -> Any:
         enter_asker(context, series_of(question["ticket"]))
         questions = OpenQuestions(context)
         if not close_carried(questions, question.pop("ticket")):
             return None
-        return self._close(context, questions, question)
+        return self._close(context, questions, question, rejection)
 
     def _on_continuation(self, context: Any, question: dict[str, Any]) -> Any:
         # A caller that leaves the key in the message could never retry it.
@@ -163,8 +168,12 @@ class Answers:
             raise EarlierReject(question["rejection"])
         return self._continue(context, question, _raise)
 
-    def _close(self, context: Any, others: OpenQuestions, question: dict[str, Any]) -> Any:
+    def _close(
+        self, context: Any, others: OpenQuestions, question: dict[str, Any], rejection: str | None
+    ) -> Any:
         others.store()
+        if rejection is not None:
+            return _send_continuation(context, question, EarlierReject(rejection))
         return self._continue(context, question, partial(_send_continuation, context, question))
 
     def _continue(self, context: Any, question: dict[str, Any], on_error: Callable[[Exception], None]) -> Any:

@@ -242,6 +242,18 @@ class Rejections(unittest.TestCase):
         self.assertEqual(log_of(node.send("continuation", message, ORDER)), ["a note2"])
         self.assertNotIn("rejection", self.rejected(node))
 
+    def test_p10_an_answer_or_a_timeout_with_a_reason_closes_its_question_without_running(self) -> None:
+        for kind in ("answer", "timeout"):
+            node = Node()
+            node.call("place", 2)
+            ticket = node.tickets[-1] if kind == "answer" else node.tickets[-1].rpartition(".")[0]
+            result = node.send(kind, {"rejection": "it has crashed", "ticket": ticket, "value": 2}, STOCK)
+            self.assertEqual((log_of(result), node.states["_questions"].has_value), ([], False))
+
+            [sent] = result.outgoing_messages
+            with self.assertRaisesRegex(Reject, "^it has crashed$"):
+                node.send("continuation", content_of(sent.argument), ORDER)
+
     def test_a_long_reason_displaces_no_answer(self) -> None:
         message = self.rejected(Node(limits=(300, AMPLE)))
         self.assertEqual((message["rejection"], message["answers"]), ("Reject", [{"value": 2}]))
