@@ -115,7 +115,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 if self.search(now).entries([&function_type, &id, &name], 1)?.is_empty() {
                     return Ok(AdminReply::Done { count: 0 });
                 }
+                let clients = self.clients_of_state(now, &parse_address(&function_type, &id)?, &name)?;
                 self.change_state(now, [&function_type, &id, &name], Change::Clear)?;
+                for client in clients {
+                    self.fail_client(now, client);
+                }
                 Ok(AdminReply::Done { count: 1 })
             }
             AdminRequest::Objects { function_type, .. } => {

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
-use fogfun_core::admin::carried;
 use fogfun_core::admin::ended::{self, Ended};
-use fogfun_core::admin::questions::{self, CONTINUATION_TYPENAME, TIMEOUT_TYPENAME, TOKEN_PREFIX};
+use fogfun_core::admin::questions::{self, CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
@@ -26,14 +25,15 @@ use crate::{InvocationMonitor, Worker};
 type ClientsByTicket = BTreeMap<String, Address>;
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
-    /// Fails the client that waits for this message to `target`, if there is one.
+    /// Fails the client that waits for this message to `target`, if there is one. None waits for an answer,
+    /// because the timeout still continues its question.
     pub(crate) fn reply_with_failure(&mut self, now: Instant, target: &Address, failed: &Envelope) {
         let is_request = failed.headers.as_ref().is_some_and(|headers| headers.bytes(METHOD).is_some());
         let client = if is_request {
             // Clients of other functions get no reply, because they rely on HTTP status 202.
             failed.caller.clone().filter(|caller| *caller.function_type() == REPLY_TYPE)
-        } else if let Some(ticket) = ticket_of(&failed.value) {
-            self.client_of_question(now, target, &ticket)
+        } else if failed.value.typename == TIMEOUT_TYPENAME {
+            self.client_of_timeout(now, target, &failed.value)
         } else {
             client_of_continuation(&failed.value)
         };
@@ -44,17 +44,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// An error counts as no client, since the base reports its damage itself.
-    fn client_of_question(&mut self, now: Instant, asker: &Address, ticket: &str) -> Option<Address> {
-        if let Some(client) = self.clients_in_states(now, asker).ok()?.remove(ticket) {
-            return Some(client);
-        }
-
-        // A question of a backlog keeps its continuation in its timer.
-        let timer = self
-            .timers
-            .recall(self.storage.base(), asker.id(), &format!("{TOKEN_PREFIX}{ticket}"))
-            .ok()??;
-        client_of_continuation(&self.timers.recalled(&timer)?.envelope.value)
+    fn client_of_timeout(&self, now: Instant, asker: &Address, timeout: &TypedValue) -> Option<Address> {
+        self.clients_in_states(now, asker).ok()?.remove(&RawAnswer::ticket_of(timeout)?)
     }
 
     /// Returns the clients of all open questions of an id, which has these timers.
@@ -64,8 +55,22 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         address: &Address,
         timers: &[(TimerKey, DelayedMessage)],
     ) -> Result<Vec<Address>, TaskError> {
-        let in_timers = timers.iter().filter_map(|(_, timer)| client_of_continuation(&timer.envelope.value));
-        Ok(self.clients_in_states(now, address)?.into_values().chain(in_timers).collect())
+        Ok(self.clients_in_states(now, address)?.into_values().chain(clients_of_timers(timers)).collect())
+    }
+
+    /// Returns the clients whose continuations will not run if an id loses this state.
+    pub(crate) fn clients_of_state(
+        &self,
+        now: Instant,
+        address: &Address,
+        name: &str,
+    ) -> Result<Vec<Address>, TaskError> {
+        if name != questions::STATE {
+            return Ok(Vec::new());
+        }
+        let content = StateSearch::new(now, &self.storage, &self.instances).content(address, name)?;
+        let timers = self.timers.sent_by(self.storage.base(), address)?;
+        Ok(clients_of_questions(&content).into_values().chain(clients_of_timers(&timers)).collect())
     }
 
     /// Returns the clients of the questions that an id and its ended objects have in their states.
@@ -79,14 +84,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
-/// Returns the ticket of the question that an answer or a timeout would close.
-fn ticket_of(value: &TypedValue) -> Option<String> {
-    match &*value.typename {
-        TIMEOUT_TYPENAME => RawAnswer::ticket_of(value),
-        _ => carried::question_of(value),
-    }
-}
-
 /// Returns the client that waits for a continuation, also for one in a step of an ended object.
 pub(crate) fn client_of_continuation(value: &TypedValue) -> Option<Address> {
     match &*value.typename {
@@ -97,6 +94,11 @@ pub(crate) fn client_of_continuation(value: &TypedValue) -> Option<Address> {
         }
         _ => None,
     }
+}
+
+/// A question of a backlog keeps its continuation in its timer.
+fn clients_of_timers(timers: &[(TimerKey, DelayedMessage)]) -> impl Iterator<Item = Address> {
+    timers.iter().filter_map(|(_, timer)| client_of_continuation(&timer.envelope.value))
 }
 
 /// Reads the content of the state `_questions`, which is empty if no question is open.

@@ -39,17 +39,11 @@ pub fn short_ticket(ticket: &str) -> Option<String> {
     suffix.starts_with(CONTINUATION_START).then(|| format!("{question}.0"))
 }
 
-/// Returns the ticket of this answer's question, without the part that says which of its answers this is.
-/// `None` for any other value.
-pub fn question_of(answer: &TypedValue) -> Option<String> {
-    let ticket = ticket_of(answer)?;
-    let (question, _) = ticket.rsplit_once('.')?;
-    Some(question.to_owned())
-}
-
 /// Returns the token of the timer that would time out this answer's question, or `None` for any other value.
 pub fn timer_token(answer: &TypedValue) -> Option<String> {
-    Some(format!("{TOKEN_PREFIX}{}", question_of(answer)?))
+    let ticket = ticket_of(answer)?;
+    let (question, _) = ticket.rsplit_once('.')?;
+    Some(format!("{TOKEN_PREFIX}{question}"))
 }
 
 /// Returns the answer with its whole ticket, if it has a short one. `timer` is the value of its timer.

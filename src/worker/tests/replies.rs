@@ -16,7 +16,7 @@ use fogfun_core::value::question::ANSWER_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 use fogfun_http::connector::{CommitNotice, PostedRecord};
 use fogfun_module::Module;
-use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Result, Service, State, Task, function};
+use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Service, State, Task, function};
 
 use super::bench::*;
 use super::linked::application;
@@ -155,9 +155,9 @@ impl Locker {
     }
 
     #[then]
-    fn answered(&self, cx: &mut Cx<Self>, answer: Answer<String>) -> Result<String> {
+    fn answered(&self, cx: &mut Cx<Self>, answer: Answer<String>) -> String {
         cx.forget();
-        Ok(answer?)
+        answer.unwrap_or_else(|_| "no answer".to_owned())
     }
 }
 
@@ -194,18 +194,9 @@ fn an_operators_removal_ends_the_wait_for_each_continuation() {
 }
 
 #[test]
-fn dropping_the_answer_or_the_timeout_of_its_question_ends_the_wait() {
+fn dropping_the_timeout_of_its_question_ends_the_wait() {
     let mut bench = lockers();
-
-    // The request runs, and then the asked method.
-    bench.take(request("answer", "answered"));
-    bench.run(0, 2);
-    bench.ask_all(drop_all());
-    bench.live();
-    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
-
-    let mut bench = lockers();
-    post(&mut bench, request("timeout", "open"));
+    post(&mut bench, request("k", "open"));
     bench.pass_time(Duration::from_hours(2));
     bench.ask_all(drop_all());
     bench.live();
@@ -213,13 +204,28 @@ fn dropping_the_answer_or_the_timeout_of_its_question_ends_the_wait() {
 }
 
 #[test]
-fn dropping_the_answer_to_a_carried_question_ends_the_wait() {
-    let mut bench = with_backlog();
-    bench.take(request("carried", "answered"));
+fn after_a_dropped_answer_the_client_hears_only_of_the_timeout() {
+    let mut bench = lockers();
+    bench.take(request("k", "answered"));
     run_until(&mut bench, ANSWER_TYPENAME);
     bench.ask_all(drop_all());
     bench.live();
-    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+    assert_eq!(heard(&mut bench), ["Accepted"]);
+
+    bench.pass_time(Duration::from_hours(2));
+    bench.live();
+    assert_eq!(heard(&mut bench), ["no answer"]);
+}
+
+#[test]
+fn deleting_the_open_questions_ends_the_wait_for_each_continuation() {
+    let mut bench = with_backlog();
+    post(&mut bench, request("carried", "open"));
+
+    let [function_type, id, name] = ["test/a", "x", "_questions"].map(str::to_owned);
+    bench.ask("x", AdminRequest::StateDelete { function_type, id, name });
+    bench.live();
+    assert_eq!(heard(&mut bench), ["failed"; 101]);
 }
 
 /// The object has so many open questions that the next ones carry their continuations.
@@ -298,7 +304,7 @@ fn an_answer_that_cannot_even_close_its_question_is_the_dead_letter() {
         bench.run(0, 1);
     }
     bench.live();
-    assert_eq!(heard(&mut bench), ["Accepted", "failed"]);
+    assert_eq!(heard(&mut bench), ["Accepted"]);
 
     bench.ask_all(AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
     bench.live();
