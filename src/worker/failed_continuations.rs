@@ -17,12 +17,15 @@ use super::{InvocationMonitor, Worker};
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Adds the reason to an object's first message if that may close a question, and returns whether it did.
     /// The change is not stored, so a restart begins the attempts anew.
-    pub(super) fn reject_continuation(&mut self, now: Instant, at: InstanceIndex, reason: &str) -> bool {
-        let Instance { address, hash, mailbox, .. } = self.instances.at(at);
+    pub(super) fn reject_continuation(&mut self, now: Instant, at: InstanceIndex, cause: &str) -> bool {
+        let Instance { address, hash, mailbox, failures, .. } = self.instances.at(at);
         let Some(first) = mailbox.in_memory().next() else { return false };
         if !rejection::may_close_question(&first.envelope.value) {
             return false;
         }
+
+        // The dead letter will count only the one attempt that rejects the continuation.
+        let reason = if *failures > 1 { &format!("{cause}, after {failures} attempts") } else { cause };
         let Some(rejected) = rejection::add(&first.envelope.value, reason) else { return false };
         let address = address.clone();
         let address_hash = *hash;

@@ -280,7 +280,10 @@ fn p10_a_continuation_that_exits_or_stores_too_much_is_the_dead_letter_and_no_ti
     for how in ["state", "exit"] {
         wait_until("the client has a failure", WAIT_MAX, || request(how).starts_with("HTTP/1.1 500"));
     }
-    assert_eq!(stage.node.dead_letters().len(), 2);
+    let letters = stage.node.dead_letters();
+    assert_eq!(letters.len(), 2);
+    assert!(letters.iter().any(|letter| letter.reason.contains("exit status: 1, after 5 attempts")));
+    assert!(stage.says(&["dlq", "show", &letters[0].key]).contains(r#"after the answer "held""#));
     assert!(!stage.says(&["timers"]).contains("risked"));
 
     stage.node.write_file("mended", "");

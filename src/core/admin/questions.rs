@@ -128,10 +128,21 @@ fn timeout(timeout: &Value) -> Option<String> {
 
 fn continuation(question: &Value) -> Option<String> {
     let then = text_of_call(&question["then"])?;
-    Some(match question.get("ticket") {
-        Some(_) => format!("the timeout of a question, then {then}"),
-        None => format!("continues with {then}"),
-    })
+    if question.get("ticket").is_some() {
+        return Some(format!("the timeout of a question, then {then}"));
+    }
+    let answers: Vec<String> = question["answers"].as_array()?.iter().map(stored_answer).collect();
+    Some(format!("continues with {then} after {}", answers.join(", ")))
+}
+
+fn stored_answer(answer: &Value) -> String {
+    if let Some(reason) = answer["failure"].as_str() {
+        return format!("the failure `{reason}`");
+    }
+    match answer["body"].as_str().or(answer["base64"].as_str()) {
+        Some(body) => format!("the answer {body}"),
+        None => format!("the answer {}", answer["value"]),
+    }
 }
 
 fn tasks(tasks: &Value) -> Option<String> {
@@ -179,6 +190,16 @@ mod tests {
         let answer = r#"{"ticket": "7", "question": "reserve(1)", "failure": "sold out", "rejected": true}"#;
         assert_eq!(told(ANSWER_TYPENAME, answer), "rejects reserve(1): sold out");
         assert_eq!(text("a/b", answer.as_bytes()), None);
+    }
+
+    #[test]
+    fn a_continuation_is_told_with_its_answers() {
+        let answers = r#"[{"value": 7}, {"status": 200, "body": "ok"}, {"failure": "sold out"}]"#;
+        let continuation = format!(r#"{{"then": {{"method": "paid"}}, "answers": {answers}}}"#);
+        assert_eq!(
+            told(CONTINUATION_TYPENAME, &continuation),
+            "continues with paid() after the answer 7, the answer ok, the failure `sold out`"
+        );
     }
 
     #[test]
