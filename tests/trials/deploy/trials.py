@@ -312,6 +312,8 @@ def with_earlier_swarm(site: Site, earlier: Release) -> User:
     with site.sudo_without_password():
         user.follow("swarm.md", "Deploy")
     user.broker = OF_STACK
+    # The stack's Mosquitto restarts if two releases differ in its settings.
+    user.broker_may_restart = True
     return user
 
 

@@ -31,6 +31,7 @@ class User:
         self.type = self.laptop.type
         self.folder = self.laptop.home / "home"
         self.broker = f"-h {LAPTOP}"
+        self.broker_may_restart = False
         self.code = "functions.py"
         self.sent = self.laptop.home / "sent"
         self.sent.write_text("0")
@@ -101,7 +102,7 @@ class User:
         first = int(self.sent.read_text()) + 1
         subscribe = f"mosquitto_sub {self.broker} -i books -c -q 2 -t home/kitchen/report"
         publish = f"mosquitto_pub {self.broker} -q 2 -t home/kitchen/temperature"
-        send = f"n=$(($(<~/sent) + 1)); {publish} -m $n; echo $n >~/sent"
+        send = f"n=$(($(<~/sent) + 1)); {self._insisting(f'{publish} -m $n')}; echo $n >~/sent"
         self.type(f"{subscribe} -E")
         device = self.laptop.start(f"until read -t 0.5; do {send}; done; {send}")
         yield
@@ -118,6 +119,13 @@ class User:
         assert reports.endswith(f"{unit}\n"), reports
         self.reports = reports
         claim(f"{text}; {numbers[-1]} readings count once")
+
+    def _insisting(self, publish: str) -> str:
+        """A Mosquitto that stops in order has confirmed all that it passes on, so a repeat counts once."""
+        if not self.broker_may_restart:
+            return publish
+        attempts = f"until {publish} 2>/dev/null; do [ $SECONDS -lt $end ]; sleep 0.5; done"
+        return f"end=$((SECONDS + {PATIENCE_SECONDS})); {attempts}"
 
     def active(self) -> str:
         def serves(name: str) -> bool:
