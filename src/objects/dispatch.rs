@@ -24,12 +24,11 @@ use fogfun_core::admin::objects::{
     ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
 };
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TASK_TYPENAME, TIMEOUT_TYPENAME};
-use fogfun_core::admin::rejection;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::replies::REFUSED;
 use fogfun_core::function::removals::{Removal, is_last_window};
-use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
+use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, rejection, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::METHOD;

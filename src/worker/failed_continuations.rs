@@ -5,7 +5,7 @@
 //! object gets the answer once more, with [the reason](rejection).
 
 use embassy_time::Instant;
-use fogfun_core::admin::rejection;
+use fogfun_core::function::rejection;
 use fogfun_core::state::base::BaseRead;
 
 use super::admin::StateSearch;

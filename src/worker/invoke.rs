@@ -7,11 +7,11 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::ended::overtakes;
 use fogfun_core::admin::failure::Failure;
-use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText, rejection};
+use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
-use fogfun_core::function::{FunctionError, StatefulFunction, panicked, too_many_effects};
+use fogfun_core::function::{FunctionError, StatefulFunction, panicked, rejection, too_many_effects};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerCancellationTag};

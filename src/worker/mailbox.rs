@@ -17,7 +17,7 @@ use std::ops::{ControlFlow, Range};
 
 use embassy_time::Instant;
 use fogfun_core::admin::ended::overtakes;
-use fogfun_core::admin::rejection;
+use fogfun_core::function::rejection;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;

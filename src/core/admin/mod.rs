@@ -72,7 +72,6 @@ pub mod questions;
 mod queues;
 mod read;
 pub mod reasons;
-pub mod rejection;
 mod replicas;
 mod schedules;
 pub mod sentences;

@@ -25,6 +25,8 @@ mod handlers;
 mod kinds;
 mod operation;
 mod provider;
+#[doc(hidden)]
+pub mod rejection;
 pub mod router;
 mod table;
 #[doc(hidden)]

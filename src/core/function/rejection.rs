@@ -3,16 +3,16 @@
 //! The call that closes a question must succeed, or else the timeout would continue that question again. So
 //! the reason of a failure travels as the first key of a message's JSON:
 //!
-//! | message | who adds the key | what the object does |
-//! |---|---|---|
-//! | an answer, a timeout, or a task's outcome | the worker that gives it up | closes the question, and sends the continuation with the key |
-//! | a continuation | its object | rejects it |
+//! 1. The worker adds the key to an answer, a timeout or a task's outcome that it gives up.
+//! 2. The object closes the question, and sends itself the continuation with the key. A Python class also
+//!    does that if the continuation has raised `Reject`.
+//! 3. The object rejects that message. Its dead letter lacks the key, so `dlq retry` runs the continuation.
 //!
-//! A dead letter lacks the key, so `dlq retry` runs the continuation. The other keys keep their bytes, because
-//! Python's JSON may have numbers that `serde_json` would change or refuse.
+//! The other keys keep their bytes, because Python's JSON may have numbers that `serde_json` would change or
+//! refuse.
 
-use super::questions::{CONTINUATION_TYPENAME, TASK_TYPENAME, TIMEOUT_TYPENAME};
-use crate::function::OperationResult;
+use super::OperationResult;
+use crate::admin::questions::{CONTINUATION_TYPENAME, TASK_TYPENAME, TIMEOUT_TYPENAME};
 use crate::value::TypedValue;
 use crate::value::question::{ANSWER_TYPENAME, RawAnswer};
 
