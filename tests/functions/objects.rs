@@ -43,13 +43,20 @@ fn with_meter() -> Option<(Home, Node)> {
 }
 
 fn start(node: &mut Node) {
+    let earlier_starts = python_starts(node);
     node.start();
-    wait_serving(node);
+    wait_subscribed(node);
+    wait_until("Python has started", WAIT_MAX, || python_starts(node) > earlier_starts);
 }
 
 fn wait_serving(node: &Node) {
     wait_subscribed(node);
-    wait_until("Python has started", WAIT_MAX, || node.log().contains("is serving"));
+    wait_until("Python has started", WAIT_MAX, || python_starts(node) > 0);
+}
+
+/// The log also has the node's earlier runs.
+fn python_starts(node: &Node) -> usize {
+    node.log().matches("is serving").count()
 }
 
 /// Returns the exit code, and both outputs in one text.
@@ -164,10 +171,9 @@ fn a_field_is_restored_although_python_starts_after_the_last_attempt() {
     node.write_file("app.py", &format!("{METER}\n{fails}"));
     node.start();
     wait_until("the last attempt has failed", HANG, || node.log().contains("cannot compare the published"));
-    let starts = || node.log().matches("is serving").count();
-    assert_eq!(starts(), 1);
+    assert_eq!(python_starts(&node), 1);
     std::fs::remove_file(obstacle).unwrap();
-    wait_until("Python has started", HANG, || starts() > 1);
+    wait_until("Python has started", HANG, || python_starts(&node) > 1);
     wait_topic(&home.out, "out/007/litres", "80");
 }
 
