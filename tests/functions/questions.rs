@@ -278,7 +278,8 @@ fn p10_a_continuation_that_exits_or_stores_too_much_is_the_dead_letter_and_no_ti
     let request =
         |how| stage.post(&format!("order/{how}/risk"), "prefer: wait=30\r\nidempotency-key: k\r\n", how);
     for how in ["state", "exit"] {
-        wait_until("the client has a failure", WAIT_MAX, || request(how).starts_with("HTTP/1.1 500"));
+        // Python starts again after each of the five attempts.
+        wait_until("the client has a failure", 5 * WAIT_MAX, || request(how).starts_with("HTTP/1.1 500"));
     }
     let letters = stage.node.dead_letters();
     assert_eq!(letters.len(), 2);

@@ -164,9 +164,17 @@ fn node_with_base() -> Node {
 fn fold(node: &Node) {
     let large = "x".repeat(100_000);
     let folds = || node.status().0["node"]["control"]["folds"].as_u64().unwrap();
-    let before = folds();
-    support::wait_until("a fold", support::node::WAIT_MAX, || {
+    let write = || {
         answer(node, &["state", "set", "a/f", "large", "text", &large, "--type", "io.statefun.types/string"]);
+    };
+    let before = folds();
+
+    // These fill a segment of the log, which may take a busy machine longer than the wait allows.
+    for _ in 0..10 {
+        write();
+    }
+    support::wait_until("a fold", support::node::WAIT_MAX, || {
+        write();
         before < folds()
     });
 }
