@@ -40,7 +40,12 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
             // when used.
             const _: ::fogfun::TypeName = #function_type;
 
-            generated::inventory::submit!(generated::Compiled { name: #name, title: #title, place: #place });
+            generated::inventory::submit!(generated::Compiled {
+                name: #name,
+                title: #title,
+                place: #place,
+                module_path: ::core::module_path!(),
+            });
 
             pub struct #handle(generated::CallTarget);
 

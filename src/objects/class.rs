@@ -21,6 +21,7 @@ pub struct Compiled {
     pub name: &'static str,
     pub title: &'static str,
     pub place: &'static str,
+    pub module_path: &'static str,
 }
 
 inventory::collect!(Compiled);

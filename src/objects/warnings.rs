@@ -12,8 +12,10 @@ use crate::served_class::ServedClass;
 /// Warns of each object of the program that was not added to the `App`. The compiler cannot find those.
 pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
     let mut warnings = Vec::new();
-    for Compiled { name, title, place } in inventory::iter::<Compiled> {
-        if function_types.iter().all(|bound| bound.as_str() != *name) {
+    for Compiled { name, title, place, module_path } in inventory::iter::<Compiled> {
+        // The default features link the simulator, whose workloads have objects of their own.
+        let is_of_simulator = module_path.starts_with("fogfun_sim::");
+        if !is_of_simulator && function_types.iter().all(|bound| bound.as_str() != *name) {
             warnings.push(format!(
                 "{place}: {title} never runs, because it is not in the `App`: add `.with::<{title}>()`"
             ));

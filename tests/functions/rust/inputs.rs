@@ -414,6 +414,12 @@ fn a_mistake_in_a_declaration_names_its_line_and_its_remedy() {
 }
 
 #[test]
+fn no_warning_names_an_object_of_the_simulator() {
+    let printed = Module::from(App::new("home").with::<Mistaken>()).built_in().objects.unwrap();
+    assert!(!printed.contains("src/sim/"), "{printed}");
+}
+
+#[test]
 fn a_schedule_that_would_never_call_an_object_is_a_warning() {
     #[derive(Default, State)]
     struct Poller {
