@@ -95,7 +95,9 @@ mod tests {
 
     fn tree() -> impl Strategy<Value = Yaml> {
         let node = |value| Yaml { place: Span::NOWHERE, value };
-        let text = prop_oneof!["[a-z0-9{}$:*#' \n\"\\\\,&!~-]{0,8}", "null|~|---|[.]{3}|\\PC{0,5}"];
+        // No tree has U+FFFD, because the reader takes it for a byte that is not UTF-8.
+        let printable = "[^\\pC\u{fffd}]{0,5}";
+        let text = prop_oneof!["[a-z0-9{}$:*#' \n\"\\\\,&!~-]{0,8}", "null|~|---|[.]{3}", printable];
         let leaf = prop_oneof![Just(Value::Null), text.clone().prop_map(Value::Text)].prop_map(node);
         leaf.prop_recursive(4, 20, 4, move |inner| {
             let entries = proptest::collection::btree_map(text.clone(), inner.clone(), 0..4);
