@@ -331,7 +331,10 @@ impl PeerLinks {
         }
         // Check timeouts after reading, so that a suspension of this thread does not count against peers.
         self.give_up_late(now);
-        self.dial_peers(now);
+        // A board that stays out would abandon the new connection, and its peer would report a stranger.
+        if !self.has_found_conflict() {
+            self.dial_peers(now);
+        }
         self.write();
     }
 

@@ -102,6 +102,10 @@ impl PeerLinks {
         admission == ConnectionDecision::Link
     }
 
+    pub(super) fn has_found_conflict(&self) -> bool {
+        self.clone_check.as_ref().is_some_and(|check| check.conflict.is_some())
+    }
+
     fn is_checked(&self) -> bool {
         let Some(CloneCheck { conflict, undecided, .. }) = &self.clone_check else { return true };
         let is_asked = |contact: &PeerConnection| {
