@@ -103,7 +103,8 @@ impl Bed {
         wake_up: impl Fn() + Send + 'static,
     ) -> Self {
         let board = module::BoardProfile::default();
-        let (base, reader) = LmdbBase::open(&directory.join("base"), 17_179_869_184).unwrap();
+        let map_bytes = usize::try_from(board.mapped_base_bytes()).unwrap();
+        let (base, reader) = LmdbBase::open(&directory.join("base"), map_bytes).unwrap();
         let disk = FileDisk::open(&directory.join("log")).unwrap();
         let mut limits = board.worker_limits(0);
         limits.memory_bytes /= plan.workers;
