@@ -19,6 +19,12 @@ const PROGRESS_ENTRIES: usize = 10;
 /// Boards with syncs of up to 100 ms get four further seconds to recover, and those with 20 ms get none.
 const SYNC_MICROS_PER_EXTRA_SECOND: u64 = 25_000;
 
+/// Draws a number below `count`. With `Rng::usize` or `Rng::shuffle`, a seed would give another run on a
+/// 32-bit machine.
+fn below(random: &mut fastrand::Rng, count: usize) -> usize {
+    usize::try_from(random.u64(..count as u64)).unwrap()
+}
+
 struct Board {
     raft: Option<Raft>,
     disk: Disk,
@@ -273,14 +279,16 @@ impl World {
                 self.after(pause, Event::Trouble);
             }
             Event::Fold => {
-                let board = self.random.usize(..self.boards.len());
+                let board = below(&mut self.random, self.boards.len());
                 self.fold(board);
                 self.after(50_000, Event::Fold);
             }
             Event::Reshape if self.plan.reshapes && !self.is_repaired => {
                 let mut boards: Vec<BoardId> = (0..self.boards.len()).map(id).collect();
-                self.random.shuffle(&mut boards);
-                boards.truncate([1, 3, 3, 5][self.random.usize(..4)]);
+                for last in 1..boards.len() {
+                    boards.swap(last, below(&mut self.random, last + 1));
+                }
+                boards.truncate([1, 3, 3, 5][below(&mut self.random, 4)]);
                 for board in 0..self.boards.len() {
                     self.input(board, RaftInput::Members { wanted: boards.iter().copied().collect() });
                 }
@@ -299,8 +307,8 @@ impl World {
 
     fn trouble(&mut self) {
         let count = self.boards.len();
-        let a = self.random.usize(..count);
-        let b = (a + self.random.usize(1..count)) % count;
+        let a = below(&mut self.random, count);
+        let b = (a + 1 + below(&mut self.random, count - 1)) % count;
         let pause = self.random.u64(1_000..1_000_000);
         let leader = self.boards.iter().position(|board| board.lead.is_some());
         match self.random.u32(..14) {
@@ -354,11 +362,11 @@ impl World {
         if let Some(mut write) = board.write.take()
             && self.random.bool()
         {
-            write.entries.truncate(self.random.usize(..=write.entries.len()));
+            write.entries.truncate(below(&mut self.random, write.entries.len() + 1));
             board.disk.write(&write);
         }
         if self.plan.plant == Some(Plant::LyingDisks) {
-            board.disk.entries.truncate(self.random.usize(..=board.disk.entries.len()));
+            board.disk.entries.truncate(below(&mut self.random, board.disk.entries.len() + 1));
         }
         board.lead = None;
         board.sleeps_until = self.now;
@@ -464,7 +472,7 @@ impl World {
         if board.proposed.len() >= 64 {
             return;
         }
-        let size = if self.random.u32(..50) == 0 { 3_000 } else { self.random.usize(16..100) };
+        let size = if self.random.u32(..50) == 0 { 3_000 } else { 16 + below(&mut self.random, 84) };
         let mut payload = vec![7; size];
         payload[..8].copy_from_slice(&board.lead.unwrap().to_be_bytes());
         payload[8..16].copy_from_slice(&board.number.to_be_bytes());

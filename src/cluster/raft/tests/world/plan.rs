@@ -51,10 +51,10 @@ impl Plan {
         Self {
             boards: if reshapes { 5 } else { boards },
             members: if reshapes { 3 } else { boards },
-            loss_per_mille: [0, 0, 5, 30][random.usize(..4)],
+            loss_per_mille: [0, 0, 5, 30][below(&mut random, 4)],
             is_in_order: random.u32(..4) != 0,
-            delay: [500, 3_000, 30_000][random.usize(..3)],
-            sync: [5_000, 20_000, 100_000][random.usize(..3)],
+            delay: [500, 3_000, 30_000][below(&mut random, 3)],
+            sync: [5_000, 20_000, 100_000][below(&mut random, 3)],
             folds: random.bool(),
             reshapes,
             trouble: Duration::from_secs(4),
