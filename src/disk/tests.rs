@@ -269,6 +269,7 @@ fn the_bytes_written_are_the_pages_of_log_and_base() {
 }
 
 #[test]
+#[cfg_attr(target_pointer_width = "32", ignore = "a 64-bit program wrote the sample's base")]
 fn the_offset_that_638647f_has_stored_is_read() {
     let entries = released_log("638647f/moved");
     let key = Key::Accepted { id: "example/fridges", incarnation: topic_number("readings"), number: 0 };
@@ -279,6 +280,7 @@ fn the_offset_that_638647f_has_stored_is_read() {
 
 /// The listener's tests decode these bytes.
 #[test]
+#[cfg_attr(target_pointer_width = "32", ignore = "a 64-bit program wrote the sample's base")]
 fn the_sample_of_0b7a19d_has_the_client_with_a_will() {
     let stored = include_bytes!("../../tests/golden/0b7a19d-client-with-will");
     assert_eq!(released_log("0b7a19d/home")[&b"\x00\x00\x10lamp"[..]], stored);
@@ -286,6 +288,7 @@ fn the_sample_of_0b7a19d_has_the_client_with_a_will() {
 
 /// The listener's tests decode these bytes.
 #[test]
+#[cfg_attr(target_pointer_width = "32", ignore = "a 64-bit program wrote the sample's base")]
 fn the_sample_of_fab3bac_has_the_client_with_a_will_and_its_device() {
     let stored = include_bytes!("../../tests/golden/fab3bac-client-with-will");
     assert_eq!(released_log("fab3bac/home")[&b"\x00\x00\x10lamp"[..]], stored);
