@@ -210,18 +210,23 @@ fn a_tree_whose_every_id_wakes_two_more_is_finished_within_the_account() {
     assert_eq!(invocations(&mut bench), (1 << 12) - 1);
 }
 
+/// With one of these numbers, the last ids finish during the pause after a fold that freed little. Which one
+/// it is depends on the size of an instance.
 #[test]
 fn a_start_that_finds_more_waiting_ids_than_fit_finishes_them() {
-    let mut bench = bench(1, 16 * MEMORY_BYTES);
-    send_to_ids(&mut bench, "remote/a", 2_000, "leaf");
-    bench.commit();
-    bench.fold();
-    bench.limits.memory_bytes = MEMORY_BYTES;
-    bench.restart(1);
-    assert!(bench.workers[0].memory_bytes() > MEMORY_BYTES);
-    finish(&mut bench);
-    assert_eq!(invocations(&mut bench), 2_000);
-    assert_eq!(bench.status(0).intake_closed, None);
+    for ids in [2_000, 2_100] {
+        let mut bench = bench(1, 16 * MEMORY_BYTES);
+        send_to_ids(&mut bench, "remote/a", ids, "leaf");
+        bench.commit();
+        bench.fold();
+        bench.limits.memory_bytes = MEMORY_BYTES;
+        bench.restart(1);
+        assert!(bench.workers[0].memory_bytes() > MEMORY_BYTES);
+
+        finish(&mut bench);
+        assert_eq!(invocations(&mut bench), ids as u64);
+        assert_eq!(bench.status(0).intake_closed, None, "{ids} ids");
+    }
 }
 
 #[test]
