@@ -14,6 +14,7 @@ mod objects;
 mod outputs;
 mod python;
 mod questions;
+mod rentals;
 mod sites;
 mod tills;
 mod time;
@@ -40,7 +41,7 @@ use crate::support::wire::{Qos, Version};
 const RELEASED: [&str; 3] = ["6b05614", "251d80b", "35cf874"];
 
 /// The commit whose programs and names must keep working.
-const LAST_RELEASE: &str = "5141983";
+const LAST_RELEASE: &str = "9552750";
 
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)

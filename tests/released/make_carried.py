@@ -1,6 +1,6 @@
 """Makes a data directory with carried continuations, and with removals that another object has timed.
 
-It needs a `python3` with StateFun's SDK. With the binary and the sources of 54eec73:
+It needs a `python3` with StateFun's SDK. With the binary and the sources of the release:
 
     PYTHONPATH=tests/trials/support:SOURCES/src/python python3 tests/released/make_carried.py FOGFUN ARCHIVE
 
@@ -17,7 +17,6 @@ from processes import Bed, Node, until
 
 # A window's timer must be more than 10 s overdue, or the removal has no window to close.
 DOWNTIME_SECONDS = 25
-FALLBACK_TOKEN = "shop/charger.forget:windows"
 
 
 def main(program: str, archive: str) -> None:
@@ -30,7 +29,7 @@ def main(program: str, archive: str) -> None:
         time.sleep(DOWNTIME_SECONDS)
         node.start()
         until("the node serves", node.is_serving)
-        until("the removal has closed the window", lambda: FALLBACK_TOKEN in node.ask("timers"))
+        until("the removal has closed the window", lambda: has_ended(node, "east"))
         node.ask("call", "shop/desk", "main", "admit", "east", "ada", "--yes")
 
         node.ask("call", "shop/till", "a", "fill_mailbox", "--yes")
@@ -48,6 +47,10 @@ def charge_and_kill(node: Node, charger: str, kwh: int) -> None:
     until("the window is open", lambda: "seconds" in node.ask("state", "get", "shop/charger", charger))
     time.sleep(0.5)
     node.kill()
+
+
+def has_ended(node: Node, charger: str) -> bool:
+    return "_ended" in node.ask("state", "get", "shop/charger", charger)
 
 
 def carries(node: Node, article: str) -> bool:

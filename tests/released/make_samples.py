@@ -14,8 +14,10 @@ ids expire after 30 days.
 from __future__ import annotations
 
 import contextlib
+import http.client
 import json
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -233,6 +235,27 @@ def make_tills(maker: Maker) -> list[str]:
     return ["data", "app.py", "module.yaml"]
 
 
+def make_rentals(maker: Maker) -> list[str]:
+    """The broker is frozen before the lock's results leave, so they stay in the outbox."""
+    shutil.copy(HERE / "9552750/rentals/app.py", maker.bed.directory)
+    maker.bed.write("module.yaml", APP_MODULE)
+    broker = maker.start_broker()
+    node = maker.start(variables=["DOWN=1"])
+    until("the node has subscribed", node.is_subscribed)
+
+    for step, payload in [("begin", "Ada"), ("end", "north"), ("begin", "Bob")]:
+        maker.publish("BROKER", f"ride/7/{step}", [payload])
+    maker.await_state(node, "park/ride 7 customer", "Bob")
+    for minute in range(1, 8):
+        maker.request("park/bike/7/move", {"minute": minute, "km": minute / 4}, key=f"m{minute}")
+
+    broker.send_signal(signal.SIGSTOP)
+    maker.request("park/lock/7/rent", {}, key="rent")
+    kill_after_commit(node)
+    kill(broker)
+    return ["data", "app.py", "module.yaml"]
+
+
 def make_cluster(maker: Maker) -> list[str]:
     """The meter counts on after the broker is down, and after the first leader was killed."""
     files = maker.copy_programs("app.py")
@@ -333,6 +356,12 @@ class Maker:
         lines = "".join(f"{payload}\n" for payload in payloads)
         subprocess.run(command, input=lines, text=True, check=True)
 
+    def request(self, path: str, fields: dict[str, float], key: str) -> None:
+        headers = {"content-type": "application/json", "prefer": "wait=30", "idempotency-key": key}
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.ports["WEB"])) as connection:
+            connection.request("POST", f"/{path}", json.dumps(fields), headers)
+            assert connection.getresponse().status in (200, 204)
+
     def await_state(self, node: Node, address: str, part: str) -> None:
         def has_part() -> bool:
             entries = json.loads(node.ask("state", "get", *address.split(), "--json") or "{}")
@@ -380,6 +409,7 @@ SAMPLES = {
     "outputs": make_outputs,
     "books": make_books,
     "tills": make_tills,
+    "rentals": make_rentals,
     "cluster": make_cluster,
 }
 

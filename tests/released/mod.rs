@@ -5,15 +5,16 @@
 #![allow(dead_code, unused_imports, reason = "main functions are not called")]
 #![allow(clippy::all, reason = "released programs stay as they were")]
 
-#[path = "5141983/new/handler/main.rs"]
+#[path = "9552750/new/handler/main.rs"]
 mod new_handler;
-#[path = "5141983/new/object/main.rs"]
+#[path = "9552750/new/object/main.rs"]
 mod new_object;
 
-#[path = "5141983/names"]
+#[path = "9552750/names"]
 mod names {
     mod asked_functions;
     mod conversions;
+    mod endings;
     mod functions;
     mod node;
     mod objects;

@@ -12,7 +12,7 @@ use crate::support::node::{Node, WAIT_MAX};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::wait_until;
 
-const ARCHIVES: [&str; 2] = ["fab3bac/books", "5141983/books"];
+const ARCHIVES: [&str; 3] = ["fab3bac/books", "5141983/books", "9552750/books"];
 
 /// The file `expected` has the rows that the sample's commit writes when it continues. With another key, a
 /// database that already has a row would store it again.

@@ -11,7 +11,7 @@ use crate::support::node::{Node, WAIT_MAX};
 use crate::support::wait_until;
 
 /// In the first sample, the article `rum` has stored the till's tickets whole. In the others, they are short.
-const ARCHIVES: [&str; 3] = ["54eec73/carried", "fab3bac/carried", "5141983/carried"];
+const ARCHIVES: [&str; 4] = ["54eec73/carried", "fab3bac/carried", "5141983/carried", "9552750/carried"];
 
 /// The till has asked two articles 150 times each, and these have passed each question on to the supplier.
 /// Each of the three has stored its first 100 continuations, and its other questions carry theirs.

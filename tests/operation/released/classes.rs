@@ -18,7 +18,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 9] = [
+const ARCHIVES: [&str; 10] = [
     "ef6d19e/classes",
     "b7648e9/classes",
     "8ab88cc/classes",
@@ -28,6 +28,7 @@ const ARCHIVES: [&str; 9] = [
     "54eec73/classes",
     "fab3bac/classes",
     "5141983/classes",
+    "9552750/classes",
 ];
 
 fn meter(archive: &str) -> Node {

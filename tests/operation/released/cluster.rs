@@ -16,7 +16,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 /// Those of 0.1.2 note that all members have its features, and have a crossing field in the outputs' outbox.
-const ARCHIVES: [&str; 3] = ["da97ada/cluster", "fab3bac/cluster", "5141983/cluster"];
+const ARCHIVES: [&str; 4] = ["da97ada/cluster", "fab3bac/cluster", "5141983/cluster", "9552750/cluster"];
 const OUTPUTS: [&str; 2] = ["home/alarm/attic", "valve/attic"];
 const FIELDS: [&str; 2] = ["total/attic", "home/attic/power"];
 

@@ -34,6 +34,7 @@ fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("54eec73/fridges");
     assert_fridges_are_whole("fab3bac/fridges");
     assert_fridges_are_whole("5141983/fridges");
+    assert_fridges_are_whole("9552750/fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -71,6 +72,7 @@ fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("54eec73/listener");
     assert_listener_is_whole("fab3bac/listener");
     assert_listener_is_whole("5141983/listener");
+    assert_listener_is_whole("9552750/listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

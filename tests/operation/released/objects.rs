@@ -14,13 +14,14 @@ use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
-const SAMPLES: [Sample; 6] = [
+const SAMPLES: [Sample; 7] = [
     Sample { archive: "0d7a165/objects", key: "8209854706ec64c1-1c-1-ffdb139e" },
     Sample { archive: "da97ada/objects", key: "51962a5886efd096-1c-1-ffdb139e" },
     Sample { archive: "8a4b1a8/objects", key: "196b6ed23969c7dc-1c-1-ffdb139e" },
     Sample { archive: "54eec73/objects", key: "b56fdc48c788fb02-1c-1-ffdb139e" },
     Sample { archive: "fab3bac/objects", key: "a263faf8d959acca-1c-1-ffdb139e" },
     Sample { archive: "5141983/objects", key: "1e18fbe7790857f1-1c-1-ffdb139e" },
+    Sample { archive: "9552750/objects", key: "714ca88dd1b280c9-1c-1-ffdb139e" },
 ];
 
 /// The Unix time of the first reading in the open window.

@@ -26,6 +26,7 @@ fn each_output_sends_its_queue_and_a_removed_object_is_cleared() {
     assert_pumps_are_whole("54eec73/outputs", &path);
     assert_pumps_are_whole("fab3bac/outputs", &path);
     assert_pumps_are_whole("5141983/outputs", &path);
+    assert_pumps_are_whole("9552750/outputs", &path);
 }
 
 fn assert_pumps_are_whole(archive: &str, path: &str) {

@@ -85,6 +85,7 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("54eec73/home", &python);
     assert_home_is_whole("fab3bac/home", &python);
     assert_home_is_whole("5141983/home", &python);
+    assert_home_is_whole("9552750/home", &python);
 }
 
 /// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
@@ -95,9 +96,15 @@ fn a_stored_will_is_published() {
     }
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
     std::thread::scope(|scope| {
-        for archive in
-            ["0d7a165/home", "da97ada/home", "8a4b1a8/home", "54eec73/home", "fab3bac/home", "5141983/home"]
-        {
+        for archive in [
+            "0d7a165/home",
+            "da97ada/home",
+            "8a4b1a8/home",
+            "54eec73/home",
+            "fab3bac/home",
+            "5141983/home",
+            "9552750/home",
+        ] {
             scope.spawn(|| assert_will_is_published(archive, &python));
         }
     });

@@ -16,7 +16,7 @@ use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
-const SAMPLES: [Sample; 8] = [
+const SAMPLES: [Sample; 9] = [
     Sample { archive: "b7648e9/questions", key: "5fa0509f13588df9-19-1-77b1e607" },
     Sample { archive: "8ab88cc/questions", key: "cc930364516508b3-19-1-77b1e607" },
     Sample { archive: "0d7a165/questions", key: "e16af3b9fcaabf25-19-1-77b1e607" },
@@ -25,6 +25,7 @@ const SAMPLES: [Sample; 8] = [
     Sample { archive: "54eec73/questions", key: "5956cc13d7d7fffc-19-1-77b1e607" },
     Sample { archive: "fab3bac/questions", key: "aa1a93c9510dc149-19-1-77b1e607" },
     Sample { archive: "5141983/questions", key: "8482e9d96bffdd6b-19-1-77b1e607" },
+    Sample { archive: "9552750/questions", key: "46d4cd699f4364ee-19-1-77b1e607" },
 ];
 
 struct Sample {

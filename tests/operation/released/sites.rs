@@ -21,7 +21,7 @@ use crate::support::wait_until;
 use crate::support::wire::{self, Publish, Qos, Received, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const SAMPLES: [Sample; 7] = [
+const SAMPLES: [Sample; 8] = [
     Sample { archive: "8ab88cc/sites", key: "579c550982691df7-64-1-40883006" },
     Sample { archive: "0d7a165/sites", key: "5ecacf8984299b42-64-1-40883006" },
     Sample { archive: "da97ada/sites", key: "fab81040c9a18f2b-64-1-40883006" },
@@ -29,6 +29,7 @@ const SAMPLES: [Sample; 7] = [
     Sample { archive: "54eec73/sites", key: "96a4fdce2a8d72f5-64-1-40883006" },
     Sample { archive: "fab3bac/sites", key: "57f2329fa73dc1bc-64-1-40883006" },
     Sample { archive: "5141983/sites", key: "bf33d928474d7d16-64-1-40883006" },
+    Sample { archive: "9552750/sites", key: "fe468b9bf2fa441b-64-1-40883006" },
 ];
 
 struct Sample {

@@ -12,13 +12,6 @@ from carts import PYTHON, Carts
 from processes import Bed, Node, attempts, claim, cluster_options, crash_leader, serving, until
 
 APP = pathlib.Path(__file__).with_name("app.py").read_text()
-# What the last release can run. It reports a session's last window at the removal.
-RELEASED_EDITS = [
-    (" on_forget,", ""),
-    ("    @on_forget\n", ""),
-    ("self.look_up(int(hour.sum))", "self.cents += int(hour.sum)\n        self.finish()"),
-    ("@on_window(3600)", "@on_window(366 * 86400, step=366 * 86400)"),
-]
 KILLS = 8
 
 
@@ -34,8 +27,8 @@ def start(bed: Bed, module: str, boards: list[tuple[str, list[str]]]) -> list[No
     return nodes
 
 
-def kill_while_ending(carts: Carts, nodes: list[Node], verbs: tuple[str, ...]) -> None:
-    carts.send([random.choice("abc") for _ in range(150)], verbs)
+def kill_while_ending(carts: Carts, nodes: list[Node]) -> None:
+    carts.send([random.choice("abc") for _ in range(150)], ("buy", "use", "buy"))
     time.sleep(random.uniform(0, 0.1))
     crash_leader(nodes)
 
@@ -47,7 +40,7 @@ def try_kills(language: str, program: str, documents: str) -> None:
             bed.write("app.py", APP)
         nodes = start(bed, carts.module + documents, [(program, ["OBJECTS=cart"])] * 3)
         for _ in range(KILLS):
-            kill_while_ending(carts, nodes, ("buy", "use", "buy"))
+            kill_while_ending(carts, nodes)
             carts.check()
 
         until("nothing is left", lambda: "home/cart" not in serving(nodes).ask("state", "list"))
@@ -57,11 +50,7 @@ def try_kills(language: str, program: str, documents: str) -> None:
 def try_last_release(program: str, earlier: str, sources: str) -> None:
     with Bed() as bed:
         carts = Carts(bed)
-        app = APP
-        for old, new in RELEASED_EDITS:
-            assert old in app, old
-            app = app.replace(old, new)
-        bed.write("app.py", app)
+        bed.write("app.py", APP)
         released = (earlier, [f"PYTHONPATH={sources}/src/python"])
         nodes = start(bed, carts.module + PYTHON, [(program, []), released, released])
 
@@ -70,7 +59,7 @@ def try_last_release(program: str, earlier: str, sources: str) -> None:
             if {(True, False), (False, True)} <= takeovers:
                 break
             was_new = serving(nodes) is nodes[0]
-            kill_while_ending(carts, nodes, ("use",))
+            kill_while_ending(carts, nodes)
             carts.check()
             takeovers.add((was_new, serving(nodes) is nodes[0]))
         claim(f"{carts.check()} sessions have their bills while this version and the last take turns")

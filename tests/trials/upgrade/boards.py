@@ -41,7 +41,6 @@ spec:
 kind: fogfun.http.v1/ingress
 spec: {id: home/http, port: "${PORT}"}
 """
-REPEATED = '{"status":"repeated"}'
 
 
 class Version(NamedTuple):
@@ -152,23 +151,23 @@ def try_last_release(bed: Bed, new: Version, old: Version) -> None:
 
 
 def try_repeats(bed: Bed, new: Version, old: Version) -> None:
-    """The last release gives no reply to a repeat, but keeps those that a newer board has stored."""
+    """Both versions give the replies that the other has stored."""
     cluster = Cluster(bed, old)
     newer, later, older = cluster.standbys_first()
     cluster.install(newer, new)
 
     cluster.hand_over(older)
-    assert [older.rent("a"), older.rent("a")] == ["1", REPEATED]
+    assert [older.rent("a"), older.rent("a")] == ["1", "1"]
     cluster.hand_over(newer)
-    assert [newer.rent("a"), newer.rent("b"), newer.rent("b")] == [REPEATED, "2", "2"]
+    assert [newer.rent("a"), newer.rent("b"), newer.rent("b")] == ["1", "2", "2"]
     cluster.hand_over(older)
-    assert [older.rent("b"), older.rent("c")] == [REPEATED, "3"]
-    claim("beside the last release, a repeated request counts once, and gets its reply from a new board")
+    assert [older.rent("b"), older.rent("c")] == ["2", "3"]
+    claim("beside the last release, a repeated request counts once, and gets its reply from either version")
 
     cluster.crash_all()
     cluster.install(later, new)
     cluster.hand_over(later)
-    assert [later.rent("b"), later.rent("d")] == ["2", "4"]
+    assert [later.rent("c"), later.rent("d")] == ["3", "4"]
     claim("a board that has stored a reply with the last release gives it after its upgrade")
 
 
