@@ -1,4 +1,4 @@
-# Builds the release for a tag such as v0.1.7, and attaches its files. This workflow has not run on GitHub yet.
+# Builds the release for a tag such as v0.1.8, and attaches its files. This workflow has not run on GitHub yet.
 name: Release
 
 on:
