@@ -80,7 +80,7 @@ mod tests {
 
         let why = check_board(json!({ "waits": waits, "starting": true, "too_old": ["attic", "shed"] }));
         assert!(
-            why.unwrap_err().contains("older than 0.1.6 count as unreachable: attic, shed. Stop all boards")
+            why.unwrap_err().contains("older than 0.1.7 count as unreachable: attic, shed. Stop all boards")
         );
     }
 

@@ -81,7 +81,7 @@ pub struct PeerInfo {
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
     #[n(15)]
     pub is_log_damaged: Option<bool>,
-    /// The port of the module's MQTT listener, if it has one. Version 0.1.6 sends 0 in place of `None`.
+    /// The port of the module's MQTT listener, if it has one.
     #[n(16)]
     pub listener_port: Option<u16>,
     /// The listener's address, if it is bound to one specific address of the board and not to all interfaces.
@@ -151,7 +151,7 @@ impl PeerInfo {
 
     /// Whether the board has MQTT or HTTP ports, to which followers relay their clients' connections.
     pub fn has_ports(&self) -> bool {
-        self.listener_port.is_some_and(|port| port > 0) || self.http_ports.is_some()
+        self.listener_port.is_some() || self.http_ports.is_some()
     }
 
     /// Names the code that differs between two boards. A binary's name includes its platform, so across

@@ -3,7 +3,7 @@
 use crate::limits::SizeLimits;
 
 /// The oldest version whose boards form one cluster with boards of this version.
-pub const LAST_RELEASE: &str = "0.1.6";
+pub const LAST_RELEASE: &str = "0.1.7";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterCapabilities {
@@ -34,12 +34,8 @@ impl ClusterCapabilities {
 /// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
-    /// The hash of the last counted record in a list of message ids.
-    CountedArguments = 16,
-    /// The state `_ended`, the messages of ended objects, and the token `fogfun.end`.
-    Endings,
     /// A new feature goes before this variant.
-    End,
+    End = 18,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.
@@ -49,7 +45,7 @@ pub struct DataFeatures(pub u8);
 impl DataFeatures {
     pub const ALL: Self = Self::before(DataFeature::End);
     /// What [`LAST_RELEASE`] understands. A board with fewer features counts as unreachable.
-    pub const LAST_RELEASE: Self = Self(16);
+    pub const LAST_RELEASE: Self = Self(18);
 
     pub const fn before(feature: DataFeature) -> Self {
         Self(feature as u8)

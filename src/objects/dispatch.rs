@@ -45,7 +45,6 @@ use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
 use crate::endings::{self, Entered, Guest};
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
-use crate::former_removals::{Rest, end_or_remove, follow_windows};
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion};
@@ -144,7 +143,7 @@ fn finish(
         if endings::has_more_to_do(context, served)? {
             snapshot.store_changes(context, &served.fields, object)?;
         }
-        end_or_remove(context, served)?;
+        endings::end(context, served)?;
     }
     outcome
 }
@@ -380,18 +379,11 @@ impl MethodDispatcher {
         self.on_object(context, Some(ended), |this, context| match (guest, this.served.last_method()) {
             (Guest::Message(step), _) if is_closed_window(&step) => this.run_window(context, &step),
             (Guest::Message(step), _) => this.on_continuation(context, &step),
-            (Guest::LastMethod, Some(index)) => this.run_last_method(context, index, message),
+            (Guest::LastMethod, Some(index)) => {
+                this.call(context, index, message, ArgumentSource::Call(&StoredCall::default(), None), None)
+            }
             (Guest::LastMethod | Guest::Nothing, _) => Ok(()),
         })
-    }
-
-    fn run_last_method(
-        &mut self,
-        context: &mut Context<'_>,
-        index: usize,
-        message: &TypedValue,
-    ) -> HandlerResult {
-        self.call(context, index, message, ArgumentSource::Call(&StoredCall::default(), None), None)
     }
 
     fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
@@ -413,7 +405,7 @@ impl MethodDispatcher {
             (Ok(index), _) => self.call(context, index, message, ArgumentSource::Call(call, None), None),
             // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
             // too.
-            (Err(_), "forget") => Ok(end_or_remove(context, &self.served)?),
+            (Err(_), "forget") => Ok(endings::end(context, &self.served)?),
             (Err(_), "_expired") => {
                 Err(NoResultReason::Skipped("the fields of an object in Rust do not expire".to_owned()))
             }
@@ -536,14 +528,11 @@ impl MethodDispatcher {
 
     fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         if let Some(removal) = Removal::from_message(message) {
-            return match follow_windows(context, &self.served, removal)? {
-                Rest::Nothing => Ok(()),
-                Rest::Forget(forget) => self.run_call(context, &forget, &parse(&forget)?),
-                Rest::LastMethod(index) => {
-                    self.run_last_method(context, index, message)?;
-                    Ok(self.served.forget(context)?)
-                }
-            };
+            if removal.is_decided {
+                return Ok(endings::end(context, &self.served)?);
+            }
+            let forget = endings::take_timed_removal(context)?;
+            return self.run_call(context, &forget, &parse(&forget)?);
         }
 
         let may_be_late = !context.is_on_node() && is_closed_window(message);

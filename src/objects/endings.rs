@@ -52,12 +52,19 @@ pub(crate) fn postpone_removal(context: &mut Context<'_>, served: &ServedClass, 
     Ok(true)
 }
 
+/// Returns the call of `forget` for which a stored removal stands. Cancels the timer that 0.1.6 has set as its
+/// fallback, because an object's own method `forget` may leave its timers alone, and must not run twice.
+pub(crate) fn take_timed_removal(context: &mut Context<'_>) -> Result<TypedValue> {
+    context.cancel(&own_timer(context, "windows").token(context.self_address()))?;
+    forget_message("")
+}
+
 /// Returns the message that calls `forget`.
-pub(crate) fn forget_message(key: &str) -> Result<TypedValue> {
+fn forget_message(key: &str) -> Result<TypedValue> {
     Ok(json_value(CALL_TYPENAME, &serde_json::to_vec(&stored_call(key))?))
 }
 
-pub(crate) fn own_timer(context: &Context<'_>, key: &str) -> CallMessage {
+fn own_timer(context: &Context<'_>, key: &str) -> CallMessage {
     CallMessage { to: context.self_address().clone(), call: stored_call(key), key: SmolStr::new(key) }
 }
 

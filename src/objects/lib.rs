@@ -47,7 +47,6 @@ mod endings;
 #[doc(hidden)]
 pub mod examples;
 mod fields;
-mod former_removals;
 mod harness;
 mod lenient;
 mod message_ids;

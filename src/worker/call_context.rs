@@ -32,8 +32,6 @@ pub(super) struct CallContext<'a, B> {
     pub(super) journal: &'a mut JournalBuffer,
     pub(super) monitor: &'a dyn InvocationMonitor,
     pub(super) outputs: &'a mut OutputQueue,
-    /// Whether every board knows the state `_ended`.
-    pub(super) has_endings: bool,
 }
 
 /// What the worker must do with an address after the code for remote calls or helper processes has handled

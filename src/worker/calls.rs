@@ -210,7 +210,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
     ) -> (CallContext<'_, B>, &mut RemoteCalls, &mut OffloadedCalls) {
-        let has_endings = self.connectors.has_endings();
         let Self {
             config, account, instances, storage, timers, functions, journal, monitor, outputs, ..
         } = self;
@@ -226,7 +225,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             journal,
             monitor,
             outputs,
-            has_endings,
         };
         (context, &mut self.remote, &mut self.offload)
     }

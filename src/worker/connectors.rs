@@ -27,7 +27,6 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
-use fogfun_core::support::DataFeature;
 use fogfun_core::support::DataFeatures;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
@@ -463,10 +462,6 @@ impl Connectors {
 
     fn read_again_at(&mut self, at: Instant) {
         self.next_read = Some(self.next_read.map_or(at, |other| other.min(at)));
-    }
-
-    pub(super) fn has_endings(&self) -> bool {
-        self.features.has(DataFeature::Endings)
     }
 
     /// Sets the features that all members support. A connector may have been waiting for one of them.

@@ -30,7 +30,6 @@ pub(super) struct Invocation<'a> {
     message_hash: u64,
     function: FunctionIndex,
     is_timed: bool,
-    has_endings: bool,
 }
 
 pub(super) enum FunctionExit {
@@ -54,10 +53,9 @@ impl<'a> Invocation<'a> {
         envelope: &'a Envelope,
         function: FunctionIndex,
         is_timed: bool,
-        has_endings: bool,
     ) -> Self {
         let message_hash = envelope_hash(envelope);
-        Self { now, address, address_hash, envelope, message_hash, function, is_timed, has_endings }
+        Self { now, address, address_hash, envelope, message_hash, function, is_timed }
     }
 
     /// Whether this message has crashed the process too often.
@@ -101,7 +99,7 @@ impl<'a> Invocation<'a> {
         let context =
             Context::new(address, caller, headers, now.as_millis(), effects, &mut view, application);
         let context = context.with_clock(clock).with_sizes(config.limits.sizes);
-        let mut context = context.on_node().with_endings(self.has_endings);
+        let mut context = context.on_node();
 
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, &envelope.value)));
         let completion = match result {

@@ -148,9 +148,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
-        let has_endings = self.connectors.has_endings();
-        let invocation =
-            Invocation::new(now, address, *hash, envelope, function_index, is_timed, has_endings);
+        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
         if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }

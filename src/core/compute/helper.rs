@@ -128,13 +128,12 @@ impl HelperFunctions {
         let wall_ms = state.wall_ms;
         let sizes = state.sizes;
         let is_on_node = state.is_on_node;
-        let has_endings = state.has_endings;
         let zone = from.zone_rules();
         let clock = CallClock { unix_ms: &|| wall_ms, zone };
         let context = Context::new(address, caller, headers, now_ms, &mut self.effects, state, from);
         let mut context = context.with_clock(clock).with_sizes(sizes);
         if is_on_node {
-            context = context.on_node().with_endings(has_endings);
+            context = context.on_node();
         }
         let begun_us = clock_us();
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
@@ -155,7 +154,6 @@ fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, PrefetchedS
         wall_ms: request.wall_ms,
         sizes: request.sizes,
         is_on_node: true,
-        has_endings: request.has_endings.is_some(),
         ..PrefetchedState::whole(request.now_ms)
     };
     for fact in request.facts {
@@ -188,7 +186,6 @@ pub struct PrefetchedState {
     sizes: SizeLimits,
     /// Whether the call comes from a node's worker, and not from the caller of a URL.
     is_on_node: bool,
-    has_endings: bool,
     /// Whether the copy contains all states of the address.
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
@@ -214,7 +211,6 @@ impl PrefetchedState {
             wall_ms: now_ms,
             sizes: SizeLimits::DEFAULT,
             is_on_node: false,
-            has_endings: true,
             is_whole: true,
             states: BTreeMap::new(),
             missed: None,

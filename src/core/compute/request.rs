@@ -31,9 +31,6 @@ pub struct HelperRequest {
     /// The leader's size limits. They apply even if the board that runs the call has different limits.
     #[n(7)]
     pub sizes: SizeLimits,
-    /// Present if every board knows the state `_ended`.
-    #[n(8)]
-    pub has_endings: Option<bool>,
 }
 
 /// A function's read of a state: one entry, all entries, or the last subkey. The string is the state's name.
@@ -74,7 +71,6 @@ impl HelperRequest {
             envelopes: Vec::new(),
             wall_ms,
             sizes: SizeLimits::DEFAULT,
-            has_endings: None,
         }
     }
 

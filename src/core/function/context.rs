@@ -86,7 +86,6 @@ pub struct Context<'a> {
     timer_changes: usize,
     sizes: SizeLimits,
     is_on_node: bool,
-    has_endings: bool,
     is_of_ended_object: bool,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
@@ -94,7 +93,7 @@ pub struct Context<'a> {
     /// lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
     remark: Option<InvocationNote>,
-    /// Whether the message is a closed window that a removal in the way of 0.1.6 follows.
+    /// Whether the message is a closed window that a stored removal follows.
     pub(super) is_last_window: bool,
 }
 
@@ -137,7 +136,6 @@ impl<'a> Context<'a> {
             timer_changes: 0,
             sizes: SizeLimits::DEFAULT,
             is_on_node: false,
-            has_endings: true,
             is_of_ended_object: false,
             state,
             directory,
@@ -192,19 +190,6 @@ impl<'a> Context<'a> {
     #[doc(hidden)]
     pub fn is_on_node(&self) -> bool {
         self.is_on_node
-    }
-
-    /// Declares whether every board knows the state `_ended`.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_endings(self, has_endings: bool) -> Self {
-        Self { has_endings, ..self }
-    }
-
-    #[must_use]
-    #[doc(hidden)]
-    pub fn has_endings(&self) -> bool {
-        self.has_endings
     }
 
     /// Runs a part of this invocation on the states of an ended object. Returns its result and its effects,
@@ -731,11 +716,6 @@ impl Context<'_> {
             self.effects_bytes -= size_of::<Message>() + value.heap_bytes();
         }
         taken
-    }
-
-    /// Moves the last `count` messages before all others.
-    pub(super) fn move_messages_first(&mut self, count: usize) {
-        self.effects.messages.rotate_right(count);
     }
 
     /// Adds a state change to the invocation's effects. It replaces a recent change of the same entry.

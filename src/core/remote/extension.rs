@@ -52,8 +52,6 @@ pub struct RequestExtension {
 pub struct StateLimits {
     pub value_bytes: usize,
     pub states_bytes: usize,
-    /// Whether every board knows the state `_ended`.
-    pub takes_endings: bool,
 }
 
 impl RequestExtension {
@@ -96,7 +94,7 @@ impl RequestExtension {
         put_bool(TAKES_WINDOW_STOP, true, &mut fields);
         put_bool(TAKES_CARRIED_CONTINUATIONS, true, &mut fields);
         put_bool(TAKES_SHORT_TICKETS, true, &mut fields);
-        put_bool(TAKES_ENDINGS, limits.takes_endings, &mut fields);
+        put_bool(TAKES_ENDINGS, true, &mut fields);
         put_bool(TAKES_FAILURE, true, &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);

@@ -51,11 +51,7 @@ impl RemoteCalls {
         let recipient = RecipientKind::from_endpoint(config);
         if recipient == RecipientKind::Program {
             let value_bytes = context.config.limits.sizes.value_bytes;
-            extension.set_limits(StateLimits {
-                value_bytes,
-                states_bytes: limit,
-                takes_endings: context.has_endings,
-            });
+            extension.set_limits(StateLimits { value_bytes, states_bytes: limit });
         }
 
         if batch.envelopes == 0 {

@@ -1,12 +1,12 @@
 //! How an object in Rust ends. The numbers are those of docs/internals/protocols/endings.md.
 
 use embassy_time::Instant;
-use fogfun_core::PersistedTable;
 use fogfun_core::admin::{Action, AdminReply, AdminRequest, DeadLetterFilter, MIGRATION_ID, Migration};
+use fogfun_core::function::WINDOWS_TYPENAME;
 use fogfun_core::function::testing::FIRST_UNIX_MS;
 use fogfun_core::limits::SizeLimits;
 use fogfun_core::state::key::Key;
-use fogfun_core::support::DataFeatures;
+use fogfun_core::{Context, PersistedTable, TypedValue};
 use fogfun_module::Module;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_objects::prelude::*;
@@ -40,6 +40,10 @@ impl Cart {
             "use" => Self::HOURS.add(cx, rest.parse()?)?,
             "note" => rest.clone_into(&mut self.note),
             "fill" => self.note = "x".repeat(rest.parse()?),
+            "stored" => {
+                let own = cx.self_address().clone();
+                Context::send(cx, own, TypedValue::new(WINDOWS_TYPENAME, rest.as_bytes().to_vec()))?;
+            }
             "pay" => {
                 cx.publish(Self::STATE, "paid".to_owned());
                 cx.forget();
@@ -86,7 +90,7 @@ fn app() -> App {
 struct Shop(Linked);
 
 impl Shop {
-    fn new(features: DataFeatures) -> Self {
+    fn new() -> Self {
         let module = Module::from(app());
         let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
         let mut limits = limits();
@@ -94,7 +98,6 @@ impl Shop {
         limits.memory_bytes = limits.memory_bytes.max(32 * 1024 * 1024);
         let mut bench = Bench::with_application(1, limits, application(&yaml, module));
         bench.now = Instant::from_millis(FIRST_UNIX_MS);
-        bench.features = features;
         bench.restart(1);
         Self(Linked::at(BrokerSettings::default(), bench))
     }
@@ -125,7 +128,7 @@ impl Shop {
 }
 
 fn shop() -> Shop {
-    Shop::new(DataFeatures::ALL)
+    Shop::new()
 }
 
 #[test]
@@ -248,18 +251,11 @@ fn the_deletion_of_a_state_reaches_the_ended_objects() {
 }
 
 #[test]
-fn e7_a_removal_in_the_way_of_the_last_release_ends_rightly_on_either_kind_of_board() {
-    for (calls, later) in (0..8).flat_map(|it| [(it, DataFeatures::LAST_RELEASE), (it, DataFeatures::ALL)]) {
-        let mut shop = Shop::new(DataFeatures::LAST_RELEASE);
-        shop.enqueue(&["note counts at once", "use 2", "end", "note counts at once", "use 3", "end"]);
-        shop.0.bench.run(0, calls);
-        shop.0.bench.commit();
-        shop.0.bench.fold();
-        assert_eq!(shop.0.bench.stored(|key| matches!(key, Key::State { name: "_ended", .. })), 0);
-
-        shop.0.bench.features = later;
-        shop.0.restart(1);
-        assert_eq!(shop.play(&[]), ["2", "3"], "{calls} calls, {later:?}");
+fn e7_a_removal_that_an_earlier_release_has_stored_ends_the_object() {
+    for removal in [r#"{"rounds":1,"is_decided":true}"#, r#"{"rounds":1}"#] {
+        let mut shop = shop();
+        let stored = format!(r#"stored {{"windows":"","due":0,"removal":{removal}}}"#);
+        assert_eq!(shop.play(&["use 2", &stored, "use 3", "end"]), ["2", "3"], "{removal}");
         assert_eq!(shop.stored(), 0);
     }
 }

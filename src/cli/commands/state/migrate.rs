@@ -93,9 +93,7 @@ fn stored_names(data: &Path, function_type: &str) -> Result<BTreeSet<String>, Fa
             return Err(ask::unexpected());
         };
 
-        // A node of 0.1.6 counts all types.
-        let of_type = states.into_iter().filter(|stored| stored.function_type == function_type);
-        names.extend(of_type.filter_map(|stored| stored.name));
+        names.extend(states.into_iter().filter_map(|stored| stored.name));
         if next.is_none() {
             return Ok(names);
         }

@@ -278,7 +278,7 @@ fn a_board_of_the_last_release_gets_its_link() {
 
 #[test]
 fn an_older_board_is_named_while_it_runs_and_no_frame_passes_in_either_direction() {
-    for features in [0, 15].map(DataFeatures) {
+    for features in [0, 16].map(DataFeatures) {
         let mut boards = [Board::new(9, &[])];
         let mut older = odd_board(&mut boards, 4, features);
         turn_until("a verdict", &mut boards, |boards| !boards[0].events.is_empty());

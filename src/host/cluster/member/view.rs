@@ -223,7 +223,7 @@ impl<'m> StatusView<'m> {
             let (term, leader) = self.leader()?;
             let (from, host) = self.links.ends(leader.0)?;
             let about = self.table.get(leader)?;
-            let port = about.listener_port.filter(|port| *port > 0)?;
+            let port = about.listener_port?;
             Some(RouteToLeader {
                 term,
                 from,

@@ -27,7 +27,6 @@ from .._values.typed import CONTENT, ENDED_TYPE, HAS_VALUE, TYPENAME, WINDOWS_ME
 from .._values.wire import fields
 from .._windows import handle_windows_message, removal_delay
 from .built_in import clearing, forget
-from .former_removals import remove_as_before
 
 # In how many calls an ended object may ask. Chosen: enough for a chain of lookups behind each open question
 # and each window, and for reading many pages.
@@ -86,8 +85,6 @@ def finish_ending(members: Members, context: CallContext) -> None:
         del context.written[FORGET]
     elif not members.has_endings:
         forget(members, context, FORGET)
-    elif context.must_end_as_before:
-        remove_as_before(members, context)
     else:
         _begin(members, context)
 

@@ -10,7 +10,7 @@ from unittest import mock
 
 from fogfun import Reject
 from fogfun._application.wiring import wiring
-from fogfun._values.typed import ENDED_TYPE
+from fogfun._values.typed import WINDOWS_MESSAGE, LazyMessage, Value
 from fogfun.testing import Harness, _harness
 
 from tests.classes.test_operator_texts import operate
@@ -193,16 +193,13 @@ class Endings(unittest.TestCase):
             bills = shop.play(["use 1", "use 2", "end", "add 5", "end"], as_backlog=True)
         self.assertCountEqual(bills, [3, 5])
 
-    def test_e7_beside_an_older_board_nothing_new_is_stored_or_sent(self) -> None:
-        extension = _harness._extension
-        shop = Shop(("self.add(int(hour.sum))", "self.cents += int(hour.sum)"))
-        with (
-            mock.patch.object(_harness, "_extension", lambda *all: extension(*all)[:-1] + b"\x00"),
-            mock.patch.object(shop, "_enqueue", wraps=shop._enqueue) as enqueue,
-        ):
-            self.assertEqual(shop.play(["use 2", "slow", "end", "use 3", "end"]), [2, 3])
-        sent = [message.value_typename() for call in enqueue.call_args_list for message in call.args[0]]
-        self.assertEqual((ENDED_TYPE in sent, shop.stored()), (False, []))
+    def test_e7_a_removal_that_an_earlier_release_has_stored_ends_the_object(self) -> None:
+        shop = Shop()
+        shop.play(["use 2"])
+        removal = b'{"windows":"","due":0,"removal":{"rounds":1,"is_decided":true}}'
+        message = LazyMessage("shop/cart", "a", Value(WINDOWS_MESSAGE, True, removal))
+        shop._pass_on(message, ("shop/cart", "a"))
+        self.assertEqual((shop.play(["use 3", "end"]), shop.stored()), ([2, 3], []))
 
     def test_the_state_has_a_line_of_json_and_then_the_contents(self) -> None:
         shop = Shop()

@@ -201,7 +201,7 @@ fn all_that_is_missing_is_listed_at_once() {
         "a has 5 MiB",
         "install -y npm",
         "cross/package --install armhf\n",
-        "c runs a FogFun older than 0.1.6",
+        "c runs a FogFun older than 0.1.7",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
@@ -215,7 +215,7 @@ fn a_cluster_that_is_older_than_the_last_release_must_be_stopped_first() {
     let text = problems(BackendChoice::Swarm, &home(), &cluster([too_old; 3]));
     assert_eq!(text.matches("sudo docker service rm home_fogfun").count(), 1, "{text}");
 
-    let released = cluster(["running fogfun 0.1.6 features 16"; 3]);
+    let released = cluster(["running fogfun 0.1.7 features 18"; 3]);
     let stopped = boards(&[format!("{MEMBER};build 1").as_str(); 3]);
     let alone = boards(&[&format!("has fogfun;build 1;data yes;name home;{too_old}")]);
     for boards in [&released, &stopped, &alone] {
@@ -228,9 +228,9 @@ fn a_cluster_that_is_older_than_the_last_release_must_be_stopped_first() {
 fn a_board_names_the_features_of_a_node_only_while_that_runs() {
     let survey =
         |setting: &str| on_board(BackendChoice::Service, &format!("program=node; {setting}; survey_formats"));
-    let released = "node() { echo fogfun 0.1.6 features 16; }";
+    let released = "node() { echo fogfun 0.1.7 features 18; }";
     let early = r#"node() { [ "$1" = --version ] && echo fogfun 0.1.0; }"#;
-    assert_eq!(survey(&format!("{released}; systemctl() {{ true; }}")), "running fogfun 0.1.6 features 16\n");
+    assert_eq!(survey(&format!("{released}; systemctl() {{ true; }}")), "running fogfun 0.1.7 features 18\n");
     assert_eq!(survey(&format!("{early}; systemctl() {{ true; }}")), "running fogfun 0.1.0\n");
     assert_eq!(survey(&format!("{early}; systemctl() {{ false; }}")), "");
     assert_eq!(

@@ -1,7 +1,5 @@
 //! The copies of one record are no burst, and raise no alarm.
 
-use fogfun_core::support::DataFeatures;
-
 use super::*;
 
 const WIRING: &str = "
@@ -75,13 +73,4 @@ fn after_another_reuse_equal_arguments_are_no_copy() {
     }
     assert_eq!(till.counted().len(), 1);
     assert_eq!(till.letters(), (0, 11));
-}
-
-#[test]
-fn the_last_counted_record_is_not_stored_beside_a_board_of_the_last_release() {
-    let mut meter = Till::taking_cents();
-    meter.bench.features = DataFeatures::LAST_RELEASE;
-    meter.bench.restart(1);
-    meter.relay(1, 700, 0);
-    assert_eq!(meter.stored_sizes(), [16 + 8]);
 }
