@@ -30,12 +30,17 @@ impl ScheduleRule {
     /// and weekday must both match if one of them begins with `*`, and else either. As in Quartz,
     /// `5/15` means `5-59/15`, and `/15` means `*/15`.
     pub fn cron(expression: &str) -> Result<Self, CronError> {
-        let fields: Vec<_> = expression.split_whitespace().collect();
+        let mut fields: Vec<_> = expression.split_whitespace().map(str::to_owned).collect();
+        let weekdays_at = if fields.len() == 5 { 4 } else { 5 };
+        if let Some(weekdays) = fields.get_mut(weekdays_at) {
+            *weekdays = weekdays.split(',').map(step_until_sunday).collect::<Vec<_>>().join(",");
+        }
+
         let mut days = fields.iter().skip(if fields.len() == 5 { 2 } else { 3 }).step_by(2).take(2);
         let needs_both = days.any(|field| field.starts_with(['*', '/']));
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).dom_and_dow(needs_both);
         let parser = parser.sloppy_ranges(true).build();
-        parser.parse(expression).map(|cron| Self::Cron(Box::new(cron)))
+        parser.parse(&fields.join(" ")).map(|cron| Self::Cron(Box::new(cron)))
     }
 
     /// The first tick that is later than `after_ms`, if there is one.
@@ -59,6 +64,16 @@ impl ScheduleRule {
     /// Whether the rule names local times without `*` or `/`, as a daily report does.
     pub(super) fn is_fixed_local_time(&self) -> bool {
         matches!(self, Self::Cron(cron) if cron.determine_job_type() == JobType::FixedTime)
+    }
+}
+
+/// Lets a step after a single weekday run until 7, which is Sunday. croner would end it on Saturday.
+fn step_until_sunday(weekdays: &str) -> String {
+    match weekdays.split_once('/') {
+        Some((first, step)) if !first.is_empty() && first.chars().all(char::is_alphanumeric) => {
+            format!("{first}-7/{step}")
+        }
+        _ => weekdays.to_owned(),
     }
 }
 

@@ -425,6 +425,19 @@ fn day_and_weekday_combine_as_in_vixie_cron() {
 }
 
 #[test]
+fn a_step_after_a_single_weekday_reaches_sunday() {
+    let days = |cron| {
+        let ticks = Bench::at(&berlin(&format!("cron: '{cron}'")), NOON).wait(7 * DAY).ticks();
+        ticks.iter().map(|(time, _)| &time[8..10]).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!([days("0 0 * * 1/2"), days("0 0 0 * * mon/2")], ["11 13 15 17"; 2]);
+    assert_eq!(days("0 0 * * 2,5/2"), "12 15 17");
+    assert_eq!(days("0 0 * * 1/1"), "11 12 13 14 15 16 17");
+    assert_eq!([days("0 0 * * */2"), days("0 0 * * SUN/2"), days("0 0 * * 0/2")], ["12 14 16 17"; 3]);
+    assert_eq!(days("0 0 * * 1-5/2"), "11 13 15");
+}
+
+#[test]
 fn a_step_may_follow_a_single_start() {
     let hour = |cron| Bench::at(&berlin(&format!("cron: '{cron}'")), NOON).wait(3_600).short();
     assert_eq!(hour("5/20 * * * *"), "10T12:05:00+0 10T12:25:00+0 10T12:45:00+0");
