@@ -27,6 +27,13 @@ impl Backoff {
         Duration::from_ticks(self.first.as_ticks().saturating_mul(factor)).min(self.max)
     }
 
+    /// An upper bound for the sum of the waits between this many attempts.
+    pub fn total(self, attempts: u32) -> Duration {
+        let uncapped = Self { max: YEAR, ..self }.nth(attempts);
+        let capped = self.max.as_ticks().saturating_mul(u64::from(attempts));
+        uncapped.min(Duration::from_ticks(capped))
+    }
+
     /// The wait that follows `previous`.
     pub fn after(self, previous: Duration) -> Duration {
         (previous * 2).min(self.max)

@@ -13,6 +13,8 @@ use embassy_time::{Duration, Instant};
 pub struct FunctionHealth {
     /// When a call last succeeded.
     answered: Option<Instant>,
+    /// When a call first failed after that.
+    failed: Option<Instant>,
     outage: Option<Outage>,
 }
 
@@ -28,7 +30,13 @@ impl FunctionHealth {
     /// Records a success. If the function had been failing for all addresses, returns for how long.
     pub fn answered(&mut self, now: Instant) -> Option<Duration> {
         self.answered = Some(now);
+        self.failed = None;
         self.outage.take().map(|outage| now - outage.since)
+    }
+
+    /// Records a failed call, and returns for how long every call has failed.
+    pub fn failed(&mut self, now: Instant) -> Duration {
+        now - *self.failed.get_or_insert(now)
     }
 
     /// Returns since when the function has been failing for all addresses, if it is.

@@ -223,6 +223,7 @@ impl RemoteCalls {
             context.functions.counts(function).invocation_failures += 1;
         }
         let (policy, mut failed) = self.record_failure(context, failure.value());
+        self.notice_outage(context, &policy, failure.kind);
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
 
@@ -305,6 +306,30 @@ impl RemoteCalls {
             self.blame(context, &AttemptFailure::raised(failure.value()))
         } else {
             self.wait_for_function(context, &policy, &failed)
+        }
+    }
+
+    /// Notes that the function fails for all addresses, once no call has succeeded for as long as the retries
+    /// of one message take. The attempts of many addresses wait for each other, so it may take minutes until
+    /// the first of them has used up its own. Until then, `status` would be silent and no standby would take
+    /// over.
+    fn notice_outage(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        policy: &EndpointConfig,
+        failure: AttemptFailureKind,
+    ) {
+        if !failure.has_response() || failure == AttemptFailureKind::TooLarge {
+            return;
+        }
+
+        let retry = &policy.retry;
+        let retries_take =
+            Backoff::configured(retry.backoff_first, retry.backoff_max).total(retry.attempts_max);
+        let function = self.calls.batch(context.index).function;
+        let has_lasted = self.types[function.0].health.failed(context.now) > retries_take;
+        if has_lasted && policy.on_failure != OnFailure::Block && self.others_fail(context) {
+            self.types[function.0].health.fails_for_all(context.now);
         }
     }
 

@@ -106,10 +106,9 @@ def report(error: BaseException) -> bytes:
     if isinstance(error, EarlierReject):
         return str(error).encode()
 
-    summary, whole = explain(error)
     if not isinstance(error, Reject) and _is_new(error, traceback.walk_tb(error.__traceback__)):
-        print(whole, file=sys.stderr)
-    return summary.encode(errors="backslashreplace")
+        print(explain(error)[1], file=sys.stderr)
+    return _summary(error).encode(errors="backslashreplace")
 
 
 def report_outside_call(error: Exception) -> None:
@@ -122,7 +121,7 @@ def report_outside_call(error: Exception) -> None:
 
 def refusal_from(error: BaseException) -> Reject:
     """Returns a rejection that the node quotes as it would quote `error`."""
-    return EarlierReject(explain(error)[0].encode(errors="backslashreplace").decode())
+    return EarlierReject(_summary(error).encode(errors="backslashreplace").decode())
 
 
 def place_in_stack(stack: Iterable[traceback.FrameSummary], *, quotes_code: bool) -> str:
@@ -132,10 +131,12 @@ def place_in_stack(stack: Iterable[traceback.FrameSummary], *, quotes_code: bool
 
 def explain(error: BaseException) -> tuple[str, str]:
     """Returns a one-line summary (the cause, then the line of user code) and the full traceback."""
-    frames = _frames_of(error)
-    summary = _cause(error) + _place(frames, quotes_code=OF_ASKED_FUNCTION not in vars(error))
-    listed = "".join(traceback.format_list(frames))
-    return summary, f"Traceback (most recent call last):\n{listed}{_message(error)}"
+    listed = "".join(traceback.format_list(_frames_of(error)))
+    return _summary(error), f"Traceback (most recent call last):\n{listed}{_message(error)}"
+
+
+def _summary(error: BaseException) -> str:
+    return _cause(error) + _place(_frames_of(error), quotes_code=OF_ASKED_FUNCTION not in vars(error))
 
 
 def failure_of(error: BaseException) -> Failure | None:
@@ -189,8 +190,13 @@ def _message(error: BaseException) -> str:
 
 
 def _cause(error: BaseException) -> str:
+    # For a missing module, `traceback` lists every folder of `sys.path` to suggest a similar name. That is
+    # too slow for each failed call, so only the log's first traceback has the suggestion.
+    is_missing_module = isinstance(error, ModuleNotFoundError)
+    message = f"{type(error).__name__}: {error}" if is_missing_module else _message(error)
+
     # The node quotes only the beginning of a summary, which must still reach the user's line.
-    cause = " ".join(_message(error).split())
+    cause = " ".join(message.split())
     if len(cause) > _CAUSE_CHARACTERS_MAX:
         cause = cause[:_CAUSE_CHARACTERS_MAX] + "…"
     return cause + str(vars(error).get(FAILED_TICK, ""))

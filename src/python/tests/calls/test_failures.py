@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import io
+import sys
 import tempfile
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
-from fogfun._calls.errors import OF_ASKED_FUNCTION, Failure, failure_of
+from fogfun._calls.errors import OF_ASKED_FUNCTION, Failure, failure_of, report
 
 PRICES = """
 def price(key):
@@ -70,3 +74,15 @@ class Failures(unittest.TestCase):
         except ValueError as error:
             vars(error)[OF_ASKED_FUNCTION] = True
             self.assertIsNone(failure_of(error))
+
+    def test_a_missing_module_searches_for_similar_names_only_once(self) -> None:
+        finder = mock.Mock(**{"find_spec.return_value": None, "discover.return_value": []})
+        finders = [*sys.meta_path, finder]
+        with mock.patch.object(sys, "meta_path", finders), contextlib.redirect_stderr(io.StringIO()):
+            for _ in range(20):
+                try:
+                    __import__("not_on_this_board")
+                except ImportError as error:
+                    self.assertIn(b"ModuleNotFoundError: No module named 'not_on_this_board'", report(error))
+                    self.assertIsNotNone(failure_of(error))
+        self.assertLessEqual(finder.discover.call_count, 1)

@@ -206,6 +206,26 @@ fn errors_of_a_whole_endpoint_are_no_errors_of_its_messages() {
 }
 
 #[test]
+fn a_function_whose_calls_fail_slowly_is_soon_known_to_fail_for_every_id() {
+    let mut bench = bench(&Ear::default(), 1);
+    let mut endpoint = endpoint();
+    for id in 0..20 {
+        bench.send(&address("remote/a", &id.to_string()), "bad");
+    }
+    bench.settle();
+
+    // The calls take turns, as in a program with one thread. Each takes a quarter of a second.
+    for _ in 0..40 {
+        bench.pass_time(Duration::from_millis(250));
+        bench.end_call(|body| endpoint.answer(body));
+        bench.settle();
+    }
+
+    assert_eq!(bench.status(0).endpoints[0].failing.len(), 1);
+    assert_eq!(bench.events_of("dead-letter"), [""; 0]);
+}
+
+#[test]
 fn messages_that_are_all_bad_do_not_stop_their_function_for_ever() {
     const IDS: [&str; 5] = ["a", "b", "c", "d", "e"];
     let mut bench = bench(&Ear::default(), 1);
