@@ -315,6 +315,8 @@ explain! {
             "A connection to an MQTT broker failed or was closed.";
         ConnectTimeout, PingLost, BrokerSilent =>
             "The broker does not answer.";
+        Reconnecting =>
+            "The node has connected to a broker five times or more, and no connection has lasted ten seconds.";
         BrokerThrottles =>
             "The broker throttles records, or does not acknowledge them, so they are sent again. Set the \
              egress's `rate` and `qos` to [its limits](brokers.md#cloud-brokers).";

@@ -201,7 +201,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
         problems.extend(check_subscriptions(status));
         problems.extend(schedules::check_schedules(status));
         problems.extend(check_problems(status, &clock));
-        problems.extend(status.workers.iter().filter_map(backlogs::check_backlogs));
+        problems.extend(status.workers.iter().filter_map(|worker| backlogs::check_backlogs(node, worker)));
         problems.extend(listener::check_listener(status));
         problems.extend(former_sessions::check_former_sessions(node));
         problems.extend(former_sessions::check_former_outboxes(status, &clock));
@@ -792,6 +792,22 @@ mod tests {
         assert_eq!(silent(999_900).headline, "All is well");
         assert_eq!(silent(998_000).headline, "Running, and waiting for an answer from attic:1883");
         assert_eq!(texts(&silent(990_000)), ["The broker attic:1883 is connected, but does not answer"]);
+    }
+
+    #[test]
+    fn a_node_that_keeps_reconnecting_is_not_well() {
+        let connected = |count, first_ms, last_ms| {
+            let series = json!({ "count": count, "first_ms": first_ms, "last_ms": last_ms });
+            let session =
+                json!({ "broker": "attic:1883", "connection": "connected", "reconnections": series });
+            let node = json!({ "serving": true, "runtime_ms": 1_000_000, "uptime_ms": 1_000_000 });
+            judge(&json!({ "node": node, "workers": [{ "sessions": [session] }] }).into(), WALL_MS)
+        };
+        let text = "The node keeps reconnecting to the broker attic:1883, 230 times so far";
+        assert_eq!(texts(&connected(230, 940_000, 999_900)), [text]);
+        assert_eq!(connected(4, 980_000, 999_900).problems, []);
+        assert_eq!(connected(9, 998_000, 999_900).problems, []);
+        assert_eq!(connected(230, 900_000, 960_000).problems, []);
     }
 
     #[test]

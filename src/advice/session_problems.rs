@@ -132,7 +132,7 @@ impl ProblemKind {
                  still needs, and then run `fogfun doctor --accept` while the node runs."
             }
             Self::QueueFilling => {
-                "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`."
+                "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`, and leave as much of the disk free as they take."
             }
             Self::Unreadable => {
                 "Records that it may not read are not queued for it. Check its `user` and `topics` under `sessions`, or else allow the topic in the access list."

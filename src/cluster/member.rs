@@ -141,7 +141,10 @@ impl Member {
             MemberInput::RelayFailure(why) => self.about.relay_failure = why,
             MemberInput::Load(load) => self.about.compute = Some(load),
             MemberInput::Snapshots(snapshots) => self.about.snapshots = Some(snapshots),
-            MemberInput::ShortOfRoom(is_short) => self.about.is_short_of_room = is_short.then_some(true),
+            MemberInput::Room(room) => {
+                self.about.is_short_of_room = room.is_short.then_some(true);
+                self.about.free_bytes = room.free_bytes.map(rounded_down);
+            }
             MemberInput::Twins(twins) => self.about.twins = Some(twins).filter(|twins| !twins.is_empty()),
             MemberInput::Admission(admission) => self.about.admission = admission,
             MemberInput::ShutOut { why } => {
@@ -256,6 +259,15 @@ impl Member {
     /// How the functions fail on this board, or failed when it last led. Pass it to the next process.
     pub fn failure(&self) -> Option<&str> {
         self.fitness.failure()
+    }
+
+    /// The free space that bounds what the cluster may store, and the board that has it. That is this board,
+    /// unless no majority has as much. It is `None` unless this board leads.
+    pub fn least_free_bytes(&self) -> Option<(u64, BoardId)> {
+        let own = self.about.free_bytes.map(|bytes| (bytes, self.own));
+        let members = self.members_to_change().ok()?;
+        let of_majority = self.table.free_bytes_of_majority(members, |board| self.membership.is_here(board));
+        own.into_iter().chain(of_majority).min_by_key(|(bytes, _)| *bytes)
     }
 
     /// The connected boards that have a link to `board`.
@@ -638,6 +650,12 @@ impl Member {
     fn emit(&mut self, output: MemberOutput) {
         self.outputs.push_back(output);
     }
+}
+
+/// Keeps the six leading bits of a size. Otherwise each file that the system writes would cause gossip.
+fn rounded_down(bytes: u64) -> u64 {
+    let dropped_bits = bytes.checked_ilog2().unwrap_or(0).saturating_sub(5);
+    bytes >> dropped_bits << dropped_bits
 }
 
 /// How long a leader must serve before all boards forget the messages that are suspected of crashing a board.

@@ -127,6 +127,9 @@ pub struct PeerInfo {
     /// Set while the board has little room left on its disk or in its base.
     #[n(33)]
     pub is_short_of_room: Option<bool>,
+    /// The free space on the board's disk, rounded down so that it changes rarely. `None` if it is unknown.
+    #[n(34)]
+    pub free_bytes: Option<u64>,
 }
 
 impl PeerInfo {
@@ -417,6 +420,23 @@ impl GossipTable {
         let unknown = ClusterCapabilities { is_short_of_room: false, ..unknown };
         let of_board = |board| self.get(board).map_or(unknown, PeerInfo::support);
         members.all().map(of_board).fold(of_board(self.own), ClusterCapabilities::common)
+    }
+
+    /// The free space that a majority of the voters has, and the board that has no more. It counts only the
+    /// boards that are here, since no commit waits for the others. A board that does not report its free
+    /// space counts as roomy, and so does this board, whose caller has a newer figure.
+    pub fn free_bytes_of_majority(
+        &self,
+        members: &Members,
+        is_here: impl Fn(BoardId) -> bool,
+    ) -> Option<(u64, BoardId)> {
+        let others = members.voters.iter().copied().filter(|board| *board != self.own && is_here(*board));
+        let free_bytes_of = |board| self.get(board).and_then(|row| row.free_bytes).unwrap_or(u64::MAX);
+        let mut others: Vec<_> = others.map(|board| (free_bytes_of(board), board)).collect();
+        others.sort_unstable_by(|a, b| b.cmp(a));
+
+        let needed = others.into_iter().take(members.majority().saturating_sub(1));
+        needed.min().filter(|(bytes, _)| *bytes < u64::MAX)
     }
 
     pub fn checkpoints(&self) -> &ReportedCheckpoints {

@@ -30,6 +30,15 @@ impl ClusterCapabilities {
     }
 }
 
+/// A measurement of the room that one board has left.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BoardRoom {
+    /// The free space on its disk, if the file system reports it.
+    pub free_bytes: Option<u64>,
+    /// Whether little room is left on its disk or in its base.
+    pub is_short: bool,
+}
+
 /// A kind of stored data, or of frame, that [`LAST_RELEASE`] does not understand. A board gossips only the
 /// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

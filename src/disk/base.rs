@@ -227,7 +227,7 @@ impl LmdbBase {
         self.add_up(report)?;
         match self.transact(&mut std::iter::empty(), None) {
             // A full database still opens: the next transaction that fits writes the key groups' sums.
-            Err(BaseError::Full(_)) => Ok(()),
+            Err(BaseError::Full { .. }) => Ok(()),
             done => done,
         }
     }
@@ -526,7 +526,7 @@ impl BaseWriter for LmdbBase {
         let refusal = |why| BaseError::Failed(format!("{why}; a write could destroy data"));
         self.shared.survey(usize::MAX).map_err(refusal)?;
         let applied = self.transact(changes, position);
-        if matches!(applied, Err(BaseError::Full(_)))
+        if matches!(applied, Err(BaseError::Full { .. }))
             && let Some(moment) = self.shared.held().upgrade()
         {
             *moment.transaction() = None;
@@ -685,7 +685,7 @@ fn full() -> BaseError {
     let text = "the limit `base_bytes` is reached. Raise it in the board file and restart the node, or \
                 delete state: `fogfun state delete`";
     let limit = if usize::BITS <= 32 { ". A 32-bit system maps about 1 GiB at most" } else { "" };
-    BaseError::Full(format!("{text}{limit}"))
+    BaseError::Full { text: format!("{text}{limit}"), is_disk_full: false }
 }
 
 /// Converts the error of a commit. An I/O error on a nearly full disk becomes `Full`, because LMDB reports a
@@ -693,9 +693,10 @@ fn full() -> BaseError {
 fn commit_error(error: heed::Error, directory: &Path) -> BaseError {
     let has_no_room = |disk: StatVfs| disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_DISK_FREE_BYTES;
     match error {
-        heed::Error::Io(error) if statvfs(directory).is_ok_and(has_no_room) => BaseError::Full(format!(
-            "no space is left on its disk; free some, and the node continues: {error}"
-        )),
+        heed::Error::Io(error) if statvfs(directory).is_ok_and(has_no_room) => BaseError::Full {
+            text: format!("no space is left on its disk; free some, and the node continues: {error}"),
+            is_disk_full: true,
+        },
         error => base_error(error),
     }
 }
@@ -719,7 +720,7 @@ fn base_error(error: heed::Error) -> BaseError {
         heed::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
         {
-            BaseError::Full(text)
+            BaseError::Full { text, is_disk_full: true }
         }
         _ => BaseError::Failed(text),
     }

@@ -171,7 +171,7 @@ fn a_transaction_that_does_not_fit_changes_nothing() {
     let large = vec![1; 400 * 1024];
     let later = LogPosition::default();
     let result = base.apply(&mut std::iter::once((&b"k"[..], Some(&large[..]))), Some(&later));
-    assert!(matches!(result, Err(BaseError::Full(_))), "{result:?}");
+    assert!(matches!(result, Err(BaseError::Full { is_disk_full: false, .. })), "{result:?}");
     assert_eq!(base.position().unwrap(), Some(position));
     let mut value = Vec::new();
     assert!(reader.get(b"k", &mut value).unwrap());

@@ -34,10 +34,23 @@ pub(crate) fn substitute(
     Ok(result)
 }
 
-/// Returns the name of the variable with which the text begins.
-pub(crate) fn leading_variable(text: &str) -> Option<&str> {
-    let (inside, _) = text.strip_prefix("${")?.split_once('}')?;
-    Some(inside.split_once(":-").map_or(inside, |(name, _)| name))
+/// The variable with which a value begins.
+#[derive(Debug)]
+pub struct LeadingVariable {
+    pub name: String,
+    /// Empty if the variable has none.
+    pub default: String,
+    pub is_whole_value: bool,
+}
+
+pub(crate) fn leading_variable(text: &str) -> Option<LeadingVariable> {
+    let (inside, rest) = text.strip_prefix("${")?.split_once('}')?;
+    let (name, default) = inside.split_once(":-").unwrap_or((inside, ""));
+    Some(LeadingVariable {
+        name: name.to_owned(),
+        default: default.to_owned(),
+        is_whole_value: rest.is_empty(),
+    })
 }
 
 fn value(inside: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<String, (String, String)> {

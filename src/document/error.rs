@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use fogfun_core::limits::LOAD_ERRORS_MAX;
 
+use super::environment::LeadingVariable;
 use super::origin::{self, SourceLanguage};
 
 /// All errors in a `module.yaml` or board file, in file order. `Display` prints each with its line and a
@@ -163,8 +164,8 @@ pub struct ErrorCollector {
     pub playground_address: Option<String>,
     /// The values of the environment variables that the file uses. They may be secrets.
     pub variables: Vec<String>,
-    /// The place of each value that begins with a variable, and that variable's name.
-    pub leading_variables: Vec<(Span, String)>,
+    /// The place of each value that begins with a variable, and that variable.
+    pub leading_variables: Vec<(Span, LeadingVariable)>,
 }
 
 impl ErrorCollector {

@@ -387,8 +387,8 @@ impl TreeBuilder<'_> {
             Some(environment) if !is_key => environment,
             _ => return Value::Text(text.to_owned()),
         };
-        if let Some(name) = leading_variable(text) {
-            self.errors.leading_variables.push((place, name.to_owned()));
+        if let Some(variable) = leading_variable(text) {
+            self.errors.leading_variables.push((place, variable));
         }
         match substitute(text, environment) {
             Ok(text) => Value::Text(text),

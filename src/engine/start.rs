@@ -183,7 +183,7 @@ impl WorkerBlueprint {
         }
         worker.start(now, self.start)?;
         if self.awaits_downtime {
-            worker.await_downtime();
+            worker.await_downtime(now);
         }
         Ok(worker)
     }

@@ -1,16 +1,12 @@
 //! Watches the room on this board's disk, which bounds its waiting results and its dead letters.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_core::support::BoardRoom;
 use fogfun_disk::base::LmdbReader;
-use fogfun_engine::RoutedInput;
-use fogfun_process::inbox::Inbox;
-use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
-use crate::event::ShellEvent;
 use crate::sensors;
 
 #[derive(Clone)]
@@ -19,31 +15,21 @@ pub struct RoomWatch {
     pub base: LmdbReader,
     /// The size to which the base may grow.
     pub base_bytes: u64,
-    pub main: Arc<Inbox<ShellEvent>>,
 }
 
 impl RoomWatch {
-    /// Tells the workers each measurement of the free space. Calls `report` with whether the board is short
-    /// of room: at once if it is, and then at each change.
-    pub fn start(self, executor: &LocalExecutor<'_>, report: impl Fn(bool) + 'static) {
+    /// Calls `report` with each measurement.
+    pub fn start(self, executor: &LocalExecutor<'_>, mut report: impl FnMut(BoardRoom) + 'static) {
         let task = async move {
-            let mut was_short = false;
             loop {
                 // The disk may hang, so another thread asks it.
                 let data = self.data.clone();
                 let storage_bytes = smol::unblock(move || sensors::storage_bytes(&data)).await;
                 // A file system without a fixed size, such as ramfs, reports no size and no free space.
                 let free_bytes = storage_bytes.filter(|[size, _]| *size > 0).map(|[_, free]| free);
-                if let Some(bytes) = free_bytes {
-                    self.main
-                        .push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::DiskFree { bytes })));
-                }
-
                 let is_short = is_short_of_room(free_bytes, self.base.used_bytes().ok(), self.base_bytes);
-                if is_short != was_short {
-                    report(is_short);
-                }
-                was_short = is_short;
+                report(BoardRoom { free_bytes, is_short });
+
                 Timer::after(free_bytes.map_or(INTERVAL_MAX, interval)).await;
             }
         };

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 pub use fogfun_core::connector::BrokerAddress;
-use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::format::{PayloadFormat, PayloadReader};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use smol_str::SmolStr;
@@ -122,6 +122,7 @@ pub struct IngressConfig {
 pub struct TopicConfig {
     pub name: SmolStr,
     pub format: PayloadFormat,
+    pub reader: PayloadReader,
     pub value_type: Option<SmolStr>,
     pub targets: Vec<TypeName>,
     /// `ignoreOffsetsOf`: ids whose stored offsets for this topic are ignored. Otherwise offsets that are
@@ -178,6 +179,7 @@ impl KafkaConfig {
     /// An ingress for tests, which reads the topic `t` as the consumer group `g`.
     pub(crate) fn sample_ingress() -> Self {
         let topic = TopicConfig {
+            reader: PayloadReader::Function,
             name: "t".into(),
             format: PayloadFormat::Text,
             value_type: None,

@@ -167,6 +167,7 @@ impl ConnectorConfig for KafkaConfig {
         let sources = self.topics_read().iter().map(|topic| IngressTopic {
             topic: &topic.name,
             format: topic.format,
+            reader: topic.reader,
             value_type: topic.value_type.as_ref(),
             targets: &topic.targets,
         });
@@ -175,7 +176,7 @@ impl ConnectorConfig for KafkaConfig {
 
     fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
         let mut entries = Vec::new();
-        for IngressTopic { topic, format, value_type, targets } in self.sources() {
+        for IngressTopic { topic, format, value_type, targets, .. } in self.sources() {
             let targets: Vec<_> = targets.iter().map(TypeName::as_str).collect();
             let entry =
                 json!({"topic": topic, "targets": targets, "format": format.name(), "valueType": value_type});

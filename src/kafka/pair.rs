@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
-use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::format::{PayloadFormat, PayloadReader};
 use fogfun_core::connector::io::ConnectorInput;
 use fogfun_core::connector::{Connector, ConnectorCondition, MemoryUse, MessageId, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
@@ -72,6 +72,7 @@ impl ProducerConsumer {
         };
         let ingress = IngressConfig {
             topics: vec![TopicConfig {
+                reader: PayloadReader::Function,
                 name: read,
                 format: PayloadFormat::Raw,
                 value_type: None,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use fogfun_core::connector::format::{PayloadFormat, RECORD_TYPENAME};
+use fogfun_core::connector::format::{PayloadFormat, PayloadReader, RECORD_TYPENAME};
 use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, SessionCleanupPlan};
 use fogfun_core::limits::INGRESS_TOPICS_MAX;
 use fogfun_core::state::key::{ConnectorKind, Key};
@@ -209,6 +209,7 @@ fn topic(node: &Yaml, errors: &mut ErrorCollector) -> Option<TopicConfig> {
     Some(TopicConfig {
         name: name?,
         format: format?,
+        reader: if errors.is_wiring(node.place) { PayloadReader::Method } else { PayloadReader::Function },
         value_type,
         targets,
         ignored,

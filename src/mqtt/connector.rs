@@ -123,7 +123,7 @@ impl ConnectorConfig for SessionConfig {
         shared_session::possible_former_members(self, module)
     }
 
-    fn follows_clock(&self) -> bool {
+    fn has_expiry(&self) -> bool {
         matches!(&self.role, Role::Egress(egress) if egress.give_up_after.is_some())
     }
 
@@ -291,7 +291,7 @@ impl MqttConnector {
             None => Some(record),
         };
         if let Some(record) = own {
-            records::dead_letter_shared(record, reason, worker);
+            records::dead_letter_shared(record, reason, scope, worker);
         }
     }
 

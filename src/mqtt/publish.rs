@@ -4,6 +4,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
+use embassy_time::Instant;
 use fogfun_core::connector::MessageId;
 use fogfun_core::value::payload::Payload;
 use smol_str::SmolStr;
@@ -54,6 +55,11 @@ impl OutboxRecord {
             properties: Vec::new(),
             expires_at_ms: None,
         }
+    }
+
+    #[inline]
+    pub(crate) fn has_expired(&self, now: Instant) -> bool {
+        self.expires_at_ms.is_some_and(|at_ms| at_ms.get() <= now.as_millis())
     }
 
     pub(crate) fn with_egress(mut self, egress: &str) -> Self {

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text, lacks_float};
+use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, json_of_payload, json_of_text, list_at};
 use crate::questions::Answers;
 use crate::rejection::rejection;
@@ -53,6 +54,43 @@ pub(crate) enum ArgumentSource<'a> {
     Operator(&'a ArgumentTexts),
     Tick(&'a TypedValue),
     Window(&'a TypedValue),
+}
+
+impl<'a> ArgumentSource<'a> {
+    /// If the payload has JSON keys that are not UTF-8, returns it in a form that serde can read. Fails if
+    /// the method may need such a key.
+    #[inline]
+    pub(crate) fn readable_payload(
+        &self,
+        served: &ServedClass,
+        method: &Method,
+    ) -> Result<Option<TypedValue>, NoResultReason> {
+        let (Self::Record(payload, ..) | Self::Request(payload)) = self else { return Ok(None) };
+        let Some(marked) = MarkedJson::from_payload(payload) else { return Ok(None) };
+        let is_request = matches!(self, Self::Request(_));
+
+        for Parameter { name, shape, .. } in method.parameters.iter().filter(|it| it.capture.is_none()) {
+            let takes_whole = !is_request || method.parameters.len() == 1;
+            let whole = if takes_whole { marked.check_whole(shape, &served.structs) } else { Ok(()) };
+            let field = if is_request { marked.check_field(name, shape, &served.structs) } else { Ok(()) };
+            if let Err(error) = whole.and(field) {
+                let reason = format!("{}::{} cannot read `{name}`: {error}", served.class.title, method.name);
+                return Err(match is_request {
+                    true => NoResultReason::Error(rejection(reason)),
+                    false => NoResultReason::Fault(FunctionError::terminal(reason)),
+                });
+            }
+        }
+        Ok(Some(TypedValue::new(payload.typename.clone(), marked.bytes)))
+    }
+
+    pub(crate) fn with_payload(self, payload: Option<&'a TypedValue>) -> Self {
+        match (self, payload) {
+            (Self::Record(_, headers, field), Some(payload)) => Self::Record(payload, headers, field),
+            (Self::Request(_), Some(payload)) => Self::Request(payload),
+            (other, _) => other,
+        }
+    }
 }
 
 impl<'a> Arguments<'a> {

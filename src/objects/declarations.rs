@@ -99,6 +99,9 @@ pub(crate) struct DeclaredClass {
     pub(crate) place: String,
     /// The id of a class with only one object.
     pub(crate) id: Option<String>,
+    /// The fixed ids that the class's inputs name.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) input_ids: BTreeSet<String>,
     /// The class's fields, by the name of the state that stores each.
     pub(crate) fields: BTreeMap<String, DeclaredField>,
     /// For each state that stores windows: true if they hold results of the user's `reduce`, false for the

@@ -49,6 +49,11 @@ fn describe_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredCl
             if let InputKind::Topic(topic, _) = input.kind {
                 declared.topics.insert(topic.to_owned());
             }
+            if let InputKind::Topic(_, keys) | InputKind::Schedule(keys) = &input.kind {
+                declared
+                    .input_ids
+                    .extend(keys["id"].as_str().filter(|id| !id.contains('{')).map(str::to_owned));
+            }
         }
         if let Some(Parameter { role: Role::Window(windows, own_type), shape, .. }) =
             method.parameters.first()

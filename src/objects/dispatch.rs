@@ -16,6 +16,7 @@
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
 //! chooses a method.
 
+use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -43,8 +44,10 @@ use crate::call::StoredCall;
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
+use crate::encoding::json_value;
 use crate::endings::{self, Entered, Guest};
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
+use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion};
@@ -158,7 +161,15 @@ fn assign(
     let field = &served.fields[index];
     let slot = object.slot(index);
     let Err(error) = slot.assign_payload(payload, &field.shape) else { return Ok(()) };
-    let mut reason = format!("`{}` cannot take this value: {error}", field.declared.name);
+    let cannot_take =
+        |error: &dyn Display| format!("`{}` cannot take this value: {error}", field.declared.name);
+    if let Some(marked) = MarkedJson::from_payload(payload) {
+        let checked = marked.check_whole(&field.shape, &served.structs);
+        checked.map_err(|error| FunctionError::terminal(cannot_take(&error)))?;
+        return assign(context, object, served, index, &json_value(JSON_TYPENAME, &marked.bytes));
+    }
+
+    let mut reason = cannot_take(&error);
     if let Some(given) = json_of_payload(payload, &field.shape) {
         let respelled =
             JsonNormaliser::new(&served.structs, context).respelled(given, &field.shape).to_string();
@@ -589,6 +600,8 @@ impl MethodDispatcher {
         {
             return Err(too_many_arguments(served.class.title, method).into());
         }
+        let readable = source.readable_payload(served, method)?;
+        let source = source.with_payload(readable.as_ref());
         let arguments = Arguments::new(served, method, source, reply.is_some());
         let effects =
             UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };

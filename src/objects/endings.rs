@@ -52,8 +52,8 @@ pub(crate) fn postpone_removal(context: &mut Context<'_>, served: &ServedClass, 
     Ok(true)
 }
 
-/// Returns the call of `forget` for which a stored removal stands. Cancels the timer that 0.1.6 has set as its
-/// fallback, because an object's own method `forget` may leave its timers alone, and must not run twice.
+/// Returns the call of `forget` for which a stored removal stands. Cancels the timer that 0.1.6 has set as
+/// its fallback, because an object's own method `forget` may leave its timers alone, and must not run twice.
 pub(crate) fn take_timed_removal(context: &mut Context<'_>) -> Result<TypedValue> {
     context.cancel(&own_timer(context, "windows").token(context.self_address()))?;
     forget_message("")

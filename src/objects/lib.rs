@@ -47,6 +47,7 @@ mod endings;
 #[doc(hidden)]
 pub mod examples;
 mod fields;
+mod garbled_keys;
 mod harness;
 mod lenient;
 mod message_ids;

@@ -269,7 +269,7 @@ impl FoldChanges {
                 }
                 // The database is full. Retry with half the keys, since a smaller transaction needs fewer
                 // free pages.
-                Err(BaseError::Full(_)) if keys_left > 1 => keys_left /= 2,
+                Err(BaseError::Full { .. }) if keys_left > 1 => keys_left /= 2,
                 Err(error) => return Err(error),
             }
         }

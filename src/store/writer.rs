@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::io;
 
 use fogfun_core::limits::AUDIT_BYTES;
+use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::Epoch;
 
 pub use self::start::RecoveredState;
@@ -54,6 +55,7 @@ pub struct Store<D: LogDirectory, B: BaseWriter> {
     commit_note: Option<CommitNote>,
     kept: PendingWrite,
     write_blocked: Option<(StoreFailure, String)>,
+    is_disk_full_for_base: bool,
 }
 
 enum UnfoldedChanges {
@@ -111,6 +113,8 @@ pub struct StoreStatus {
     /// The last epoch that is wholly in the base.
     pub folded: Epoch,
     pub write_blocked: Option<(StoreFailure, String)>,
+    /// Whether the last fold that failed has found the disk full.
+    pub is_disk_full_for_base: bool,
     pub degraded: Option<LostEpochs>,
     /// Describes the damage that has been found in the LMDB base. It stays set until the base is replaced.
     pub damaged: Option<String>,
@@ -252,6 +256,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             epoch: self.synced.epoch,
             folded: self.position.epoch,
             write_blocked: self.write_blocked.clone(),
+            is_disk_full_for_base: self.is_disk_full_for_base,
             degraded: self.manifest.degraded.clone(),
             damaged: self.manifest.damaged.clone(),
             lacks: self.manifest.lacks.clone(),
@@ -523,6 +528,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
                 if let UnfoldedChanges::Alone(changes) = &mut self.unfolded {
                     *changes = fold.undone(changes, &self.base);
                 }
+                self.is_disk_full_for_base = matches!(error, BaseError::Full { is_disk_full: true, .. });
                 StoreEvent::NotFolded { text: error.to_string() }
             }
         }

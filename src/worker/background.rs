@@ -251,8 +251,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Prepares for [`Broadcast::Downtime`](super::io::Broadcast::Downtime). Call it right after the start.
-    pub fn await_downtime(&mut self) {
+    pub fn await_downtime(&mut self, now: Instant) {
         self.downtime = Some(Box::new(DowntimeAdjustment::new(self.storage.arrivals())));
+        self.handle_notice(now, ConnectorNotice::Downtime(None));
     }
 
     /// Raises an alarm if timers wait, because they will not count an earlier downtime. Call it right after
@@ -268,6 +269,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Handles the news that the board was off for `time` before this start, which is known only once the
     /// clock is synchronised. Begins to subtract that downtime from older timers and expiry times.
     pub(super) fn learn_downtime(&mut self, now: Instant, time: Duration) {
+        self.handle_notice(now, ConnectorNotice::Downtime(Some(time)));
         self.downtime.take_if(|_| time == Duration::MIN);
         let Some(downtime) = &mut self.downtime else { return };
         downtime.learn(now, time);

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, QueueKind, Stopped, WorkerStatus};
 use fogfun_core::connector::flink_move::MovePhase;
+use fogfun_core::connector::io::WallClock;
 use fogfun_core::connector::shared_session::{OutboxLoad, RESULT_TYPENAME, SessionUpdate};
 use fogfun_core::connector::{
     Connector, ConnectorCondition, ConnectorConfig, ConnectorPlacement, ConnectorRole, KeptKeys, MemoryUse,
@@ -107,6 +108,8 @@ pub(super) struct Connectors {
     growth: BacklogGrowth,
     /// How large the backlogs may grow on this disk, by the last measurement of its free space.
     disk_bytes_max: u64,
+    /// The last trusted reading of the wall clock.
+    trusted_clock: Option<WallClock>,
     outrun: OutrunEgresses,
     outages: SourceOutages,
     /// The slots whose connector has received a value since its last flush.
@@ -204,6 +207,7 @@ impl Connectors {
             may_have_backlog: true,
             growth: BacklogGrowth::default(),
             disk_bytes_max: u64::MAX,
+            trusted_clock: None,
             outrun: OutrunEgresses::default(),
             outages: SourceOutages::default(),
             unflushed: Vec::new(),

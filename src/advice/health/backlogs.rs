@@ -1,12 +1,13 @@
 //! Warns before the results that wait for a worker's egresses fill their storage, which stops all functions.
 
+use fogfun_core::admin::status::HostStatus;
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ConnectorStatus, IntakeLimit, WorkerStatus};
 
 use super::questions::OF_SLOW_ASKED_FUNCTION;
 use super::{AlarmKind, Problem};
 
-pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
+pub(super) fn check_backlogs(node: &HostStatus, worker: &WorkerStatus) -> Option<Problem> {
     // The egress with the largest backlog reports the storage that all of them fill.
     let waiting = worker.connectors.iter().filter(|egress| egress.backlog_percent.is_some());
     let largest = waiting
@@ -29,13 +30,18 @@ pub(super) fn check_backlogs(worker: &WorkerStatus) -> Option<Problem> {
         None => ". When it is full, all functions stop".to_owned(),
     };
     let name = &egress.name;
-    let text = match waiting.count() {
+    let mut text = match waiting.count() {
         0 | 1 => format!("The results that wait for {name} fill {percent} % of its storage{outlook}"),
         all => format!(
             "The results that wait for {all} egresses fill {percent} % of their storage, and {name} has the \
              most{outlook}"
         ),
     };
+
+    let smaller_disk = node.cluster.as_ref().and_then(|cluster| cluster.smaller_disk.as_ref());
+    if let Some(board) = smaller_disk.filter(|_| egress.is_backlog_bound_by_disk) {
+        text = format!("{text}. The limit is the free space on the disk of {board}");
+    }
 
     let advice = if egress.asks_function() {
         OF_SLOW_ASKED_FUNCTION

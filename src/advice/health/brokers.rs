@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::admin::wording::{duration, without_error_number};
-use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession};
+use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession, Reconnections};
 
 use super::questions::OF_SLOW_ASKED_FUNCTION;
 use super::{AlarmKind, GRACE_MS, HANGS_AFTER_MS, Problem, Status, UnixTimeConverter, because, earlier};
@@ -42,7 +42,38 @@ pub(super) fn check_brokers(status: &Status, clock: &UnixTimeConverter) -> Vec<P
         merged.since_ms = earlier(merged.since_ms, clock.wall(since));
     }
 
+    for connector in status.connectors() {
+        let is_lasting = |series: &Reconnections| {
+            series.count >= RECONNECTIONS_MIN
+                && series.is_recent(clock.runtime_ms)
+                && clock.age_ms(series.first_ms) >= GRACE_MS
+        };
+        if let Some(series) = connector.reconnections.filter(is_lasting) {
+            let problem = describe_reconnections(connector, series);
+            let problem = Problem { since_ms: clock.wall(series.first_ms), ..problem };
+            problems.entry(format!("disconnected {}", place_of(connector))).or_insert(problem);
+        }
+    }
+
     problems.into_values().collect()
+}
+
+fn describe_reconnections(connector: &ConnectorStatus, series: Reconnections) -> Problem {
+    let place = place_of(connector);
+    let text = format!("The node keeps reconnecting to the broker {place}, {} times so far", series.count);
+    let problem = if series.is_for_backlog {
+        let advice = "Each connection brings a backlog with QoS 0 records. Until that ends, live records count \
+            as queued, and those with QoS 0 may be lost. Delete `queue_qos0_messages` from Mosquitto's \
+            configuration.";
+        Problem::new(AlarmKind::Reconnecting, text, advice)
+    } else {
+        let last_error = connector.last_error.as_deref().unwrap_or_default();
+        let text = because(text, without_error_number(connection_cause(last_error, place)));
+        let advice = "Check the network, and read the broker's log. Meanwhile, live records may count as \
+            queued, and those with QoS 0 may be lost.";
+        Problem::new(AlarmKind::Reconnecting, text, advice)
+    };
+    problem.with_command("fogfun doctor")
 }
 
 /// Describes why an ingress or egress has no connection.
@@ -283,6 +314,9 @@ pub(super) fn check_gaps(status: &Status) -> Vec<Problem> {
     };
     status.workers.iter().flat_map(|worker| &worker.gaps).map(problem).collect()
 }
+
+/// A start or a restart of the broker takes fewer connections than these.
+const RECONNECTIONS_MIN: u64 = 5;
 
 const GAP_ADVICE: &str = "The node cannot read those records any more. Increase the topic's retention, and \
     accept the loss while the node runs.";

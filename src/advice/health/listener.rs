@@ -117,7 +117,7 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
         }
         AlarmKind::ClientIdShared => "Give each device a unique client id.",
         AlarmKind::RetainedFull => {
-            "Clear retained topics that are not needed, or raise `base_bytes` in the board file."
+            "Clear retained topics that are not needed. Or make room on the disk, or raise `base_bytes` in the board file."
         }
         _ => return None,
     };

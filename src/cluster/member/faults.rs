@@ -25,6 +25,9 @@ fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bo
         (Some((StoreFailure::ReadOnly, text)), _) => Some(fault(FaultKind::ReadOnly, text)),
         (Some((StoreFailure::Other, text)), _) => Some(fault(FaultKind::WriteFailed, text)),
         // The log is writable, but the database cannot store the log's entries.
+        (None, Some(text)) if store.is_some_and(|store| store.is_disk_full_for_base) => {
+            Some(fault(FaultKind::DiskFull, text))
+        }
         (None, Some(text)) => Some(fault(FaultKind::BaseFull, text)),
         (None, None) => hangs.then(|| fault(FaultKind::DiskHangs, "")),
     };
@@ -51,6 +54,7 @@ mod tests {
             epoch: Epoch(0),
             folded: Epoch(0),
             write_blocked: write_blocked.map(|failure| (failure, "log-1: no".repeat(100))),
+            is_disk_full_for_base: false,
             degraded: None,
             lacks: None,
             given_up: None,
@@ -71,6 +75,11 @@ mod tests {
         assert_eq!(kinds(Some(StoreFailure::ReadOnly), None, false), [FaultKind::ReadOnly]);
         assert_eq!(kinds(None, Some("the base is full"), false), [FaultKind::BaseFull]);
         assert_eq!(kinds(None, None, true), [FaultKind::DiskHangs]);
+        let without_space = StoreStatus { is_disk_full_for_base: true, ..store(None) };
+        assert_eq!(
+            faults_of(Some(&without_space), Some("the base is full"), false)[0].kind,
+            FaultKind::DiskFull
+        );
         let damaged = StoreStatus { damaged: Some("a/f/1".to_owned()), ..store(None) };
         assert_eq!(faults_of(Some(&damaged), None, false)[0].text, "the base is damaged: a/f/1");
     }

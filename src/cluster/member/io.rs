@@ -1,6 +1,7 @@
 //! The inputs and outputs of a [`Member`](super::Member).
 
 use embassy_time::Instant;
+use fogfun_core::support::BoardRoom;
 
 use crate::frame::Frame;
 use crate::members::BoardId;
@@ -33,8 +34,8 @@ pub enum MemberInput {
     Load(ComputeInfo),
     /// The outcome of this board's periodic snapshots.
     Snapshots(SnapshotsInfo),
-    /// Whether this board has little room left on its disk or in its base.
-    ShortOfRoom(bool),
+    /// A measurement of this board's room.
+    Room(BoardRoom),
     /// The processes that this board sees refused because they run with a copy of a member's data directory:
     /// that member's id, and the name of the refused process.
     Twins(Vec<(BoardId, String)>),

@@ -234,3 +234,26 @@ fn support_is_what_all_members_have_and_the_last_result_for_an_unheard_one() {
     assert!(!own.support(&Members::new([1, 9].map(BoardId)), short).is_short_of_room);
     assert_eq!(found(&[1, 5]), unknown);
 }
+
+#[test]
+fn the_free_space_of_a_majority_leaves_out_the_smallest_boards_and_those_that_are_away() {
+    let table = |board, row| GossipTable::new(Instant::MIN, BoardId(board), 1, row);
+    let mut own = table(1, PeerInfo::default());
+    for (board, free_bytes) in [(2, Some(100)), (3, Some(900)), (4, Some(500)), (5, None)] {
+        let mut other = table(board, PeerInfo { free_bytes, ..PeerInfo::default() });
+        other.handle_opened(BoardId(1));
+        own.handle_gossip(&other.poll_output().unwrap().1).unwrap();
+    }
+    let found = |voters: &[u64], away: &[u64]| {
+        let members = Members::new(voters.iter().copied().map(BoardId));
+        let found = own.free_bytes_of_majority(&members, |board| !away.contains(&board.0));
+        found.map(|(bytes, board)| (bytes, board.0))
+    };
+
+    assert_eq!(found(&[1], &[]), None);
+    assert_eq!(found(&[1, 2, 3], &[]), Some((900, 3)));
+    assert_eq!(found(&[1, 2, 3], &[3]), Some((100, 2)));
+    assert_eq!(found(&[1, 2, 5], &[]), None, "a board of the last release is roomy");
+    assert_eq!(found(&[1, 2, 3, 4, 5], &[]), Some((900, 3)));
+    assert_eq!(found(&[1, 2, 3, 4, 5], &[5]), Some((500, 4)));
+}

@@ -103,6 +103,7 @@ catalogue! {
         ConnectTimeout = "connect-timeout",
         PingLost = "ping-lost",
         BrokerSilent = "broker-silent",
+        Reconnecting = "reconnecting",
         BrokerThrottles = "broker-throttles",
         BrokerBrokeProtocol = "broker-broke-protocol",
         PeerAway = "peer-away",

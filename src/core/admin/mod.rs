@@ -37,7 +37,7 @@ pub use status::Status;
 pub use status_parts::{
     ConnectorProblem, ConnectorStatus, DeadLetterSummary, EndpointStatus, FIELDS_OUTBOX, FailingFunction,
     FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LargeState, LostSession,
-    NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Stopped, WorkerStatus,
+    NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Reconnections, Stopped, WorkerStatus,
 };
 pub use suspected_rename::SuspectedRename;
 pub use usage::{StoredStates, UnusedStates};

@@ -540,6 +540,9 @@ pub struct ClusterStatus {
     /// Members whose size limits are lower than this board's, because they have less memory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lower_limits: Vec<String>,
+    /// The other member whose free space bounds the waiting results, if this board has more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub smaller_disk: Option<String>,
     /// Members whose release does not understand all kinds of data that this board can store.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fewer_features: Vec<String>,

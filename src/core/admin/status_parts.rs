@@ -351,6 +351,9 @@ pub struct ConnectorStatus {
     /// Set if the broker has lost a session in which it queued records for this ingress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_session: Option<LostSession>,
+    /// Set if the session's last connections have followed each other within seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reconnections: Option<Reconnections>,
     pub intake_open: bool,
     pub accepted_unfinished: u64,
     pub outbox_entries: u64,
@@ -459,6 +462,35 @@ impl LostSession {
     /// Whether `status` still reports the loss, which it does for an hour.
     pub fn is_recent(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.until_ms) < 3_600_000
+    }
+}
+
+/// A series of short connections to a broker. Its times are milliseconds of runtime time.
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct Reconnections {
+    pub count: u64,
+    pub first_ms: u64,
+    pub last_ms: u64,
+    /// Whether the node has opened the last one because of a backlog with QoS 0 records.
+    pub is_for_backlog: bool,
+}
+
+impl Reconnections {
+    /// Whether the last connection is still too young to end the series.
+    pub fn is_recent(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.last_ms) < 10_000
+    }
+
+    /// Returns the series with a connection that begins at `now_ms`.
+    pub fn continued(series: Option<Self>, now_ms: u64, is_for_backlog: bool) -> Self {
+        let earlier = series.filter(|series| series.is_recent(now_ms));
+        Self {
+            count: earlier.map_or(0, |series| series.count) + 1,
+            first_ms: earlier.map_or(now_ms, |series| series.first_ms),
+            last_ms: now_ms,
+            is_for_backlog,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use smol_str::SmolStr;
 
 use super::ConnectorConfig;
-use super::format::PayloadFormat;
+use super::format::{PayloadFormat, PayloadReader};
 use crate::value::TypeName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,7 @@ impl fmt::Display for BrokerAddress {
 pub struct IngressTopic<'a> {
     pub topic: &'a str,
     pub format: PayloadFormat,
+    pub reader: PayloadReader,
     pub value_type: Option<&'a SmolStr>,
     pub targets: &'a [TypeName],
 }

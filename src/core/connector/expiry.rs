@@ -11,6 +11,7 @@ use embassy_time::{Duration, Instant};
 
 use super::io::{ClockSyncStatus, WallClock};
 use crate::state::value::Envelope;
+use crate::value::message::Headers;
 
 pub struct OutboxExpiry {
     /// The age at which a result expires. `None` without `giveUpAfter`.
@@ -40,14 +41,25 @@ pub struct SentAt {
 }
 
 impl SentAt {
+    /// `clock` is the last trusted reading of the wall clock.
+    pub fn new(now: Instant, clock: Option<WallClock>) -> Self {
+        let unix_ms = clock.map(|it| it.unix_ms + now.saturating_duration_since(it.at).as_millis());
+        Self { runtime_ms: now.as_millis(), unix_ms }
+    }
+
     /// Reads a result's send time from its headers.
     pub fn read(envelope: &Envelope) -> Option<Self> {
         let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
         Some(Self { runtime_ms: number(RUNTIME)?, unix_ms: number(UNIX) })
     }
 
-    /// Stores the send time in a result's headers, so that the result keeps its age while it waits in the
-    /// backlog.
+    /// Removes the send time from a result's headers.
+    pub fn erase(envelope: &mut Envelope) {
+        Headers::remove(&mut envelope.headers, &[RUNTIME, UNIX]);
+    }
+
+    /// Stores the send time in a result's headers, so that the result keeps its age while it waits for
+    /// another worker or in the backlog.
     pub fn write(self, envelope: &mut Envelope) {
         let headers = Arc::make_mut(envelope.headers.get_or_insert_default());
         headers.push(RUNTIME, itoa::Buffer::new().format(self.runtime_ms).as_bytes());
@@ -95,8 +107,12 @@ impl OutboxExpiry {
     }
 
     pub fn sent_at(&self, now: Instant) -> SentAt {
-        let unix_ms = self.clock.map(|it| it.unix_ms + now.saturating_duration_since(it.at).as_millis());
-        SentAt { runtime_ms: now.as_millis(), unix_ms }
+        SentAt::new(now, self.clock)
+    }
+
+    /// Returns when a result was sent. That is now, unless it has waited already.
+    pub fn sent_at_of(&self, now: Instant, result: &Envelope) -> SentAt {
+        SentAt::read(result).unwrap_or_else(|| self.sent_at(now))
     }
 
     /// Returns the send time from which a question's timeout counts. It uses the question's own time if

@@ -8,7 +8,7 @@
 //! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
 //!
 //! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
-//! - A JSON string that is not UTF-8 becomes a list with its bytes.
+//! - A JSON string that is not UTF-8 becomes a list with its bytes. Only a method gets such a key.
 //! - An absent value is sent as an empty payload in every format.
 //! - Apart from that, a conversion never guesses.
 
@@ -20,7 +20,8 @@ use serde::de::IgnoredAny;
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr, format_smolstr};
 
 use crate::admin::DeadLetterKind;
-use crate::value::device_json::{self, DeviceJsonError, NonFinitePolicy};
+use crate::value::device_json::{self, NonFinitePolicy};
+use crate::value::json::is_plain;
 use crate::value::payload::Payload;
 use crate::value::{Builtin, TypedValue, Value};
 
@@ -42,6 +43,21 @@ pub enum PayloadFormat {
     Number,
 }
 
+/// What gets a record's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PayloadReader {
+    /// A method of a class. It can tell whether a JSON key that is not UTF-8 concerns it.
+    Method,
+    /// A function whose use of the JSON is unknown.
+    Function,
+}
+
+impl PayloadReader {
+    pub fn from_method<T>(method: Option<T>) -> Self {
+        if method.is_some() { Self::Method } else { Self::Function }
+    }
+}
+
 impl PayloadFormat {
     /// The name in `module.yaml`.
     pub fn name(self) -> &'static str {
@@ -56,8 +72,13 @@ impl PayloadFormat {
     /// Checks the syntax of a payload that has arrived, if it is JSON. Returns a corrected payload if it
     /// needs one.
     #[inline]
-    pub fn check(self, payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
-        if self == Self::Json { check_json(payload, value_type) } else { Ok(None) }
+    pub fn check(
+        self,
+        payload: &Bytes,
+        value_type: Option<&str>,
+        reader: PayloadReader,
+    ) -> Result<Option<Bytes>, DecodeError> {
+        if self == Self::Json { check_json(payload, value_type, reader) } else { Ok(None) }
     }
 
     /// Makes the value of a payload that has passed [`check`](Self::check).
@@ -106,17 +127,22 @@ impl PayloadFormat {
     }
 }
 
-fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
+fn check_json(
+    payload: &Bytes,
+    value_type: Option<&str>,
+    reader: PayloadReader,
+) -> Result<Option<Bytes>, DecodeError> {
     // In a device's JSON, `nan` is normally replaced by `null`. A custom value type may not expect `null`, so
     // its payload is rejected instead.
     let has_own_type = value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name));
     let no_numbers = if has_own_type { NonFinitePolicy::Refused } else { NonFinitePolicy::Null };
-    device_json::check(payload, no_numbers).map_err(|error| match error {
-        DeviceJsonError::Syntax(error) => not_json(error),
-        DeviceJsonError::KeyNotUtf8(key) => {
-            DecodeError::KeyNotUtf8 { key: beginning(&key.escape_ascii().to_string()) }
-        }
-    })
+    let corrected = device_json::check(payload, no_numbers).map_err(not_json)?;
+
+    let takes_any_key = reader == PayloadReader::Method && value_type.is_none_or(is_plain);
+    match corrected.as_deref().filter(|_| !takes_any_key).and_then(device_json::first_garbled_key) {
+        Some(key) => Err(DecodeError::from_garbled_key(&key)),
+        None => Ok(corrected),
+    }
 }
 
 /// Parses a decimal number. Rejects `inf` and `nan`, which Rust would accept but which are not readings.
@@ -214,6 +240,10 @@ pub enum DecodeError {
 }
 
 impl DecodeError {
+    pub fn from_garbled_key(key: &str) -> Self {
+        Self::KeyNotUtf8 { key: beginning(key) }
+    }
+
     pub fn kind(&self) -> DeadLetterKind {
         match self {
             Self::Topic { .. } => DeadLetterKind::Topic,
@@ -265,9 +295,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_string_in_latin_1_arrives_as_its_bytes_and_such_a_key_is_refused() {
-        let check =
-            |json: &[u8], value_type| PayloadFormat::Json.check(&Bytes::copy_from_slice(json), value_type);
+    fn a_string_in_latin_1_arrives_as_its_bytes_and_only_a_method_gets_such_a_key() {
+        let check = |json: &[u8], value_type| {
+            PayloadFormat::Json.check(&Bytes::copy_from_slice(json), value_type, PayloadReader::Function)
+        };
         let corrected = |json: &'static str| Ok(Some(Bytes::from(json)));
         for value_type in [None, Some("home/reading")] {
             assert_eq!(
@@ -280,7 +311,12 @@ mod tests {
         assert_eq!(check(b"[nan,\"\xb0C\"]", None), corrected(r#"[null,["not UTF-8",[176,67]]]"#));
         assert_eq!(check(b"[\"\\\"\xb0\",\"a\"]", None), corrected(r#"[["not UTF-8",[92,34,176]],"a"]"#));
         let wrong_key = DecodeError::KeyNotUtf8 { key: r"k\xfcche".to_owned() };
-        assert_eq!(check(b"{\"k\xfcche\" :1}", None), Err(wrong_key));
+        assert_eq!(check(b"{\"k\xfcche\" :1}", None), Err(wrong_key.clone()));
+        let for_method = |json, value_type| {
+            PayloadFormat::Json.check(&Bytes::from_static(json), value_type, PayloadReader::Method)
+        };
+        assert_eq!(for_method(b"{\"k\xfcche\":nan}", None), Ok(Some(b"{\"k\xfcche\":null}"[..].into())));
+        assert_eq!(for_method(b"{\"k\xfcche\":1}", Some("home/reading")), Err(wrong_key));
         assert_eq!(check(b"[\xb0]", None).unwrap_err().kind(), "not-json");
     }
 }

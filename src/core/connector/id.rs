@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::format::{DecodeError, not_json};
 use crate::limits::{ID_BYTES_MAX, MESSAGE_ID_BYTES_MAX, SCOPE_BYTES_MAX};
+use crate::value::device_json;
 use crate::value::text::without_bom;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +141,11 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
     fn json(&mut self) -> Result<&serde_json::Value, DecodeError> {
         let json = match self.json.take() {
             Some(json) => json,
-            None => serde_json::from_slice(without_bom(self.record.payload())).map_err(not_json)?,
+            None => {
+                let payload = without_bom(self.record.payload());
+                let marked = device_json::mark_keys(payload);
+                serde_json::from_slice(marked.as_deref().unwrap_or(payload)).map_err(not_json)?
+            }
         };
         Ok(self.json.insert(json))
     }

@@ -173,6 +173,11 @@ pub enum ConnectorNotice {
     /// A reading of the wall clock. It is sent at the start and then each second, if a connector
     /// [follows the clock](super::ConnectorConfig::follows_clock).
     Clock(WallClock),
+    /// For how long the board was off, if runtime time has missed that. It is `None` at the start, until the
+    /// clock is synchronised.
+    Downtime(Option<embassy_time::Duration>),
+    /// The free space on the disk has been measured. Only the listener gets this.
+    DiskFree { bytes: u64 },
     /// The operator has accepted a loss of data with `doctor --accept`.
     LossAccepted,
     /// A flow-control notice between the MQTT listener and the connector `of`. An ingress reports that it has

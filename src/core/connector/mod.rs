@@ -108,9 +108,14 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Some(self.place())
     }
 
+    /// Whether the egress gives up results after a time, so that it must know when each was sent.
+    fn has_expiry(&self) -> bool {
+        false
+    }
+
     /// Whether the connector needs [readings of the wall clock](io::ConnectorNotice::Clock).
     fn follows_clock(&self) -> bool {
-        false
+        self.has_expiry()
     }
 
     /// Whether the egress's values are *readings*: measurements that nothing waits for, and that therefore

@@ -72,8 +72,8 @@ pub enum BaseError {
     #[error("the base is damaged: key group {group}: {why}")]
     GroupDamaged { group: u16, why: String },
     /// LMDB's memory map or the disk is full. A transaction that only deletes may still fit.
-    #[error("the base is full: {0}")]
-    Full(String),
+    #[error("the base is full: {text}")]
+    Full { text: String, is_disk_full: bool },
     #[error("the base failed: {0}")]
     Failed(String),
     /// The stored data is intact, but conflicts with the application's configuration, so the node cannot

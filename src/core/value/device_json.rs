@@ -3,9 +3,13 @@
 //! It removes a byte order mark, and treats `nan` and `inf` as missing values. A string that is not UTF-8 is
 //! no text, and becomes `["not UTF-8",[…]]` with its bytes. So it costs no other value, each reader of a text
 //! refuses it, and no byte is lost.
+//!
+//! A key must be a string, so one that is not UTF-8 stays as it is. Every reader of JSON refuses it, unless
+//! it has [marked](mark_keys) such keys, and found that it needs none of them.
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::text::without_bom;
 
@@ -16,15 +20,8 @@ pub(crate) enum NonFinitePolicy {
     Refused,
 }
 
-#[derive(Debug)]
-pub(crate) enum DeviceJsonError {
-    Syntax(serde_json::Error),
-    /// A key must be a string, so nothing can stand for its bytes.
-    KeyNotUtf8(Vec<u8>),
-}
-
 /// Checks the syntax. Returns corrected JSON if the payload needs that.
-pub(crate) fn check(payload: &[u8], no_numbers: NonFinitePolicy) -> Result<Option<Bytes>, DeviceJsonError> {
+pub(crate) fn check(payload: &[u8], no_numbers: NonFinitePolicy) -> serde_json::Result<Option<Bytes>> {
     // This does not look at the encoding of strings.
     let read = |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json);
     let json = without_bom(payload);
@@ -33,36 +30,63 @@ pub(crate) fn check(payload: &[u8], no_numbers: NonFinitePolicy) -> Result<Optio
         return Ok((json.len() < payload.len()).then(|| Bytes::copy_from_slice(json)));
     }
 
-    let (corrected, wrong_key) = correct(json, no_numbers);
-    read(&corrected).map_err(|remaining| DeviceJsonError::Syntax(error.unwrap_or(remaining)))?;
-    match wrong_key {
-        Some(key) => Err(DeviceJsonError::KeyNotUtf8(key.to_vec())),
-        None => Ok(Some(corrected.into())),
-    }
+    let corrected = correct(json, no_numbers);
+    read(&corrected).map_err(|remaining| error.unwrap_or(remaining))?;
+    Ok(Some(corrected.into()))
 }
 
-/// Returns the corrected JSON, and the first key that is not UTF-8.
-fn correct(json: &[u8], no_numbers: NonFinitePolicy) -> (Vec<u8>, Option<&[u8]>) {
+fn correct(json: &[u8], no_numbers: NonFinitePolicy) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
-    let mut wrong_key = None;
-    let mut rest = json;
-    while !rest.is_empty() {
-        let token;
-        (token, rest) = rest.split_at(token_length(rest));
-        match token {
-            [b'"', bytes @ .., b'"'] if str::from_utf8(bytes).is_err() => {
-                if rest.trim_ascii_start().starts_with(b":") {
-                    wrong_key.get_or_insert(bytes);
-                    out.extend_from_slice(token);
-                } else {
-                    out.extend(serde_json::json!(["not UTF-8", bytes]).to_string().bytes());
-                }
-            }
+    for (token, is_key) in tokens(json) {
+        match garbled_string(token) {
+            Some(bytes) if !is_key => out.extend(serde_json::json!(["not UTF-8", bytes]).to_string().bytes()),
             _ if no_numbers == NonFinitePolicy::Null && is_no_number(token) => out.extend(b"null"),
             _ => out.extend_from_slice(token),
         }
     }
-    (out, wrong_key)
+    out
+}
+
+/// Returns the first key that is not UTF-8, with its bytes escaped.
+pub(crate) fn first_garbled_key(json: &[u8]) -> Option<String> {
+    let key = tokens(json).filter(|(_, is_key)| *is_key).find_map(|(token, _)| garbled_string(token))?;
+    Some(key.escape_ascii().to_string())
+}
+
+/// Replaces each key that is not UTF-8 by one that [`garbled_key`] recognises. Returns `None` if there is
+/// none.
+pub fn mark_keys(json: &[u8]) -> Option<Vec<u8>> {
+    if str::from_utf8(json).is_ok() {
+        return None;
+    }
+
+    let mut out = Vec::with_capacity(json.len());
+    for (token, is_key) in tokens(json) {
+        match garbled_string(token).filter(|_| is_key) {
+            Some(key) => out.extend(Value::from(format!("{MARK}{}", key.escape_ascii())).to_string().bytes()),
+            None => out.extend_from_slice(token),
+        }
+    }
+    (out != json).then_some(out)
+}
+
+/// Returns the escaped bytes of a key that [`mark_keys`] has replaced.
+pub fn garbled_key(key: &str) -> Option<&str> {
+    key.strip_prefix(MARK)
+}
+
+/// Returns each token, and whether a colon follows it.
+fn tokens(mut json: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
+    std::iter::from_fn(move || {
+        json.first()?;
+        let token = json.split_off(..token_length(json))?;
+        Some((token, token[0] == b'"' && json.trim_ascii_start().starts_with(b":")))
+    })
+}
+
+/// Returns the bytes of a string that is not UTF-8.
+fn garbled_string(token: &[u8]) -> Option<&[u8]> {
+    token.strip_prefix(b"\"")?.strip_suffix(b"\"").filter(|bytes| str::from_utf8(bytes).is_err())
 }
 
 /// Returns the length of the string, word or single byte with which `json` begins.
@@ -86,6 +110,7 @@ fn is_no_number(word: &[u8]) -> bool {
     NO_NUMBERS.iter().any(|none| word.eq_ignore_ascii_case(none))
 }
 
+const MARK: &str = "\0not UTF-8: ";
 const NO_NUMBERS: [&[u8]; 8] =
     [b"nan", b"-nan", b"inf", b"-inf", b"+inf", b"infinity", b"-infinity", b"+infinity"];
 
@@ -95,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_value_that_a_sensor_does_not_have_costs_no_other() {
-        let fix = |text: &str| String::from_utf8(correct(text.as_bytes(), NonFinitePolicy::Null).0).unwrap();
+        let fix = |text: &str| String::from_utf8(correct(text.as_bytes(), NonFinitePolicy::Null)).unwrap();
         let json = r#"{"Temperature":nan,"a\"nan":[-inf, NaN],"Humidity":-4.5e+1,"text":"nan \\"}"#;
         let expected = r#"{"Temperature":null,"a\"nan":[null, null],"Humidity":-4.5e+1,"text":"nan \\"}"#;
         assert_eq!(fix(json), expected);

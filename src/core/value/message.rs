@@ -96,6 +96,14 @@ impl Headers {
         headers.push(TIME, itoa::Buffer::new().format(time_ms).as_bytes());
     }
 
+    /// Removes the headers with these names.
+    #[doc(hidden)]
+    pub fn remove(headers: &mut Option<Arc<Self>>, names: &[&str]) {
+        if let Some(headers) = headers {
+            Arc::make_mut(headers).0.retain(|(name, _)| !names.contains(&name.as_str()));
+        }
+    }
+
     /// The approximate heap size in bytes.
     #[doc(hidden)]
     pub fn heap_bytes(&self) -> usize {

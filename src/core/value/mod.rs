@@ -32,7 +32,8 @@ pub mod call;
 #[doc(hidden)]
 pub mod credentials;
 mod custom;
-pub(crate) mod device_json;
+#[doc(hidden)]
+pub mod device_json;
 mod fields;
 #[doc(hidden)]
 pub mod json;

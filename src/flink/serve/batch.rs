@@ -123,9 +123,10 @@ impl<'a> Batch<'a> {
         let topic =
             topic.ok_or_else(|| format!("module.yaml does not send the topic `{name}` to this function"))?;
         let payload = record.value.value.as_ref().map(|value| value.to_bytes()).unwrap_or_default();
-        let argument = topic.format.check(&payload, topic.value_type.as_deref()).and_then(|fixed| {
-            topic.format.decode(fixed.as_ref().unwrap_or(&payload), topic.value_type.clone())
-        });
+        let argument =
+            topic.format.check(&payload, topic.value_type.as_deref(), topic.reader).and_then(|fixed| {
+                topic.format.decode(fixed.as_ref().unwrap_or(&payload), topic.value_type.clone())
+            });
         let mut headers = Headers::new();
         headers.push("topic", name.as_bytes());
         Ok(Envelope::new(None, argument.map_err(|error| error.to_string())?, Some(headers.into())))

@@ -104,6 +104,10 @@ pub enum MemberReport {
     /// The features and size limits that all members support. Sent when they change, and before this board
     /// becomes the leader.
     Support(ClusterCapabilities),
+    /// The free space that the leader and a majority have.
+    DiskFree {
+        bytes: u64,
+    },
 }
 
 /// The member thread's channels to the other threads, and the data that it needs from them.
@@ -133,6 +137,8 @@ pub struct MemberThread {
     /// changed since.
     routes: BoardAddresses,
     are_routes_stale: bool,
+    /// The free space that the workers know of.
+    reported_free_bytes: Option<u64>,
     /// The term and the leader that the debug log has named last.
     logged_leadership: Option<(u64, Option<BoardId>)>,
 }
@@ -148,6 +154,7 @@ impl MemberThread {
             summary_due: None,
             routes: BoardAddresses::default(),
             are_routes_stale: false,
+            reported_free_bytes: None,
             logged_leadership: None,
         }
     }
@@ -182,6 +189,7 @@ impl MemberThread {
                 self.drain();
             }
 
+            self.report_free_space();
             if std::mem::take(&mut self.are_routes_stale) {
                 self.report_routes();
             }
@@ -214,6 +222,15 @@ impl MemberThread {
         if routes != self.routes {
             self.routes = routes.clone();
             self.emit(MemberReport::Routes(routes));
+        }
+    }
+
+    fn report_free_space(&mut self) {
+        let free_bytes = self.member.least_free_bytes().map(|(bytes, _)| bytes);
+        if std::mem::replace(&mut self.reported_free_bytes, free_bytes) != free_bytes
+            && let Some(bytes) = free_bytes
+        {
+            self.emit(MemberReport::DiskFree { bytes });
         }
     }
 
@@ -276,8 +293,12 @@ impl MemberThread {
         match order {
             MemberCommand::Member(input) => {
                 self.is_stopping |= matches!(input, MemberInput::End);
-                if matches!(input, MemberInput::ShortOfRoom(_)) {
-                    self.summarise_soon();
+                if let MemberInput::Room(room) = input {
+                    // The workers need each measurement, because their backlogs have changed meanwhile.
+                    self.reported_free_bytes = None;
+                    if room.is_short != self.member.about().is_short_of_room.is_some() {
+                        self.summarise_soon();
+                    }
                 }
                 self.handle(input);
             }
@@ -350,6 +371,7 @@ impl MemberThread {
                     self.emit(MemberReport::Support(self.wiring.support.get()));
                     self.emit(MemberReport::Compute(ComputeInput::Lead { term: leader_context.term }));
                     self.emit(MemberReport::Member(output));
+                    self.reported_free_bytes = None;
                 }
                 MemberOutput::Restart(ref restart) => {
                     let why = restart.to_string();

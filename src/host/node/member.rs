@@ -185,14 +185,9 @@ impl BoardContext {
         let programs = ProgramRunner::start_for_node(&application, Some(&data), &executor, main);
         let commands = Arc::<Inbox<MemberCommand>>::default();
         readiness::watch(&application, &executor, main, &commands);
-        let room = RoomWatch {
-            data: data.clone(),
-            base: reader.clone(),
-            base_bytes: map_bytes as u64,
-            main: Arc::clone(main),
-        };
+        let room = RoomWatch { data: data.clone(), base: reader.clone(), base_bytes: map_bytes as u64 };
         let member = Arc::clone(&commands);
-        room.start(&executor, move |is_short| member.input(MemberInput::ShortOfRoom(is_short)));
+        room.start(&executor, move |room| member.input(MemberInput::Room(room)));
         let relay = RelayState::new(Arc::clone(main));
         let http_relay = Rc::new(HttpRelay::new(http_ports(&application), Arc::clone(main)));
         let board = Self {

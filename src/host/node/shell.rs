@@ -336,9 +336,18 @@ impl Shell {
             if let Some(room) = self.config.room.take() {
                 let main = Arc::clone(inbox);
                 let own = ClusterCapabilities::newest(self.config.sizes);
-                room.start(&executor, move |is_short_of_room| {
-                    let support = Broadcast::Support(ClusterCapabilities { is_short_of_room, ..own });
-                    main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(support)));
+                let tell = move |news| main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(news)));
+                let mut was_short = false;
+                room.start(&executor, move |room| {
+                    if let Some(bytes) = room.free_bytes {
+                        tell(Broadcast::DiskFree { bytes });
+                    }
+                    if std::mem::replace(&mut was_short, room.is_short) != room.is_short {
+                        tell(Broadcast::Support(ClusterCapabilities {
+                            is_short_of_room: room.is_short,
+                            ..own
+                        }));
+                    }
                 });
             }
 

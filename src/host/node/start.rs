@@ -396,12 +396,8 @@ impl EarlyServices {
         if support.is_short_of_room {
             inboxes.main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Support(support))));
         }
-        let room = RoomWatch {
-            data: data.clone(),
-            base: reader.clone(),
-            base_bytes: board.mapped_base_bytes(),
-            main: Arc::clone(&inboxes.main),
-        };
+        let room =
+            RoomWatch { data: data.clone(), base: reader.clone(), base_bytes: board.mapped_base_bytes() };
 
         let config = ShellConfig {
             room: member.is_none().then_some(room),

@@ -497,7 +497,7 @@ impl Connector for Egress {
         let sent = if envelope.value.typename == QUESTION_TYPENAME {
             Some(self.expiry.asked_at(now, envelope))
         } else {
-            self.settings.give_up_after.map(|_| self.expiry.sent_at(now))
+            self.settings.give_up_after.map(|_| self.expiry.sent_at_of(now, envelope))
         };
         RecordSendMetadata { salt, sent }.write(envelope);
     }

@@ -123,8 +123,12 @@ impl ConnectorConfig for EgressConfig {
         LaneSettings::from_config(self).has_readings()
     }
 
+    fn has_expiry(&self) -> bool {
+        self.give_up_after.is_some()
+    }
+
     fn follows_clock(&self) -> bool {
-        self.format == BodyFormat::Influx || self.give_up_after.is_some() || self.answers
+        self.format == BodyFormat::Influx || self.has_expiry() || self.answers
     }
 
     fn tls_files(&self) -> Option<&TlsFiles> {

@@ -7,7 +7,7 @@
 
 use std::num::NonZeroU64;
 
-use fogfun_core::connector::format::{JSON_TYPENAME, PayloadFormat};
+use fogfun_core::connector::format::{JSON_TYPENAME, PayloadFormat, PayloadReader};
 use fogfun_core::connector::{MessageId, SendError};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::message::Headers;
@@ -145,7 +145,9 @@ impl QueuedRecord {
     /// must be valid JSON.
     fn parse_point(&mut self) -> Result<Point, String> {
         Point::parse(&self.body).or_else(|error| {
-            let Ok(Some(fixed)) = PayloadFormat::Json.check(&self.body.to_bytes(), None) else {
+            let Ok(Some(fixed)) =
+                PayloadFormat::Json.check(&self.body.to_bytes(), None, PayloadReader::Function)
+            else {
                 return Err(error);
             };
             self.value = TypedValue::new(JSON_TYPENAME, fixed);

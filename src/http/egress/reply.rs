@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_8};
-use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::format::{PayloadFormat, PayloadReader};
 use fogfun_core::remote::call::{AttemptFailure, AttemptFailureKind};
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -63,7 +63,7 @@ impl Reply {
     fn decode(&self, body: &Bytes, format: AnswerFormat) -> Bytes {
         let decoded = match format {
             AnswerFormat::Raw => None,
-            AnswerFormat::Json => PayloadFormat::Json.check(body, None).ok().flatten(),
+            AnswerFormat::Json => PayloadFormat::Json.check(body, None, PayloadReader::Method).ok().flatten(),
             AnswerFormat::Text => {
                 let (text, _, has_replaced) = self.charset.unwrap_or(UTF_8).decode(body);
                 (!has_replaced).then(|| text.into_owned().into())

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fogfun_core::connector::format::PayloadReader;
 use fogfun_core::value::TypedValue;
 use hyper::StatusCode;
 
@@ -44,9 +45,9 @@ impl PartialBody {
 
     /// Converts the received bytes into a value. If that makes a form or repaired JSON larger, the extra
     /// bytes count against the budget too.
-    pub fn value(&mut self, body_type: BodyType) -> Result<TypedValue, ErrorResponse> {
+    pub fn value(&mut self, body_type: BodyType, reader: PayloadReader) -> Result<TypedValue, ErrorResponse> {
         let may_grow = matches!(body_type, BodyType::Form { .. } | BodyType::Json(_));
-        let value = body_type.value(self.bytes())?;
+        let value = body_type.value(self.bytes(), reader)?;
         if may_grow {
             self.hold(value.bytes().len().saturating_sub(self.held))?;
         }

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::connector::format::PayloadFormat;
+use fogfun_core::connector::format::{PayloadFormat, PayloadReader};
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::percent::percent_decoded;
@@ -365,16 +365,16 @@ fn one<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ErrorR
 }
 
 impl BodyType {
-    pub fn value(self, body: Bytes) -> Result<TypedValue, ErrorResponse> {
+    pub fn value(self, body: Bytes, reader: PayloadReader) -> Result<TypedValue, ErrorResponse> {
         let (format, typename): (_, Option<SmolStr>) = match self {
             Self::Text => (PayloadFormat::Text, None),
             Self::Json(typename) => (PayloadFormat::Json, Some(typename.into())),
             Self::Bytes(typename) => (PayloadFormat::Raw, Some(typename.into())),
             Self::Form { query, typename } => {
-                return Self::Json(typename).value(form::json_of(&query, &body)?.into());
+                return Self::Json(typename).value(form::json_of(&query, &body)?.into(), reader);
             }
         };
-        let checked = format.check(&body, typename.as_deref());
+        let checked = format.check(&body, typename.as_deref(), reader);
         let value = checked.and_then(|corrected| format.decode(&corrected.unwrap_or(body), typename));
         value.map_err(|error| ErrorResponse::new(StatusCode::BAD_REQUEST, error.to_string()))
     }

@@ -115,7 +115,7 @@ fn decode<'a>(
             std::str::from_utf8(key).map_err(|_| invalid(DeadLetterKind::Id, "the key is not UTF-8"))?.into(),
         ),
     };
-    let corrected = topic.format.check(value, topic.value_type.as_deref())?;
+    let corrected = topic.format.check(value, topic.value_type.as_deref(), topic.reader)?;
     let value = topic.format.decode(corrected.as_ref().unwrap_or(value), topic.value_type.clone())?;
     let headers = Some(Arc::clone(headers));
     Ok(DecodedRecord { targets: &topic.targets, id, value, headers, repeat_key: None, reply_to: None })

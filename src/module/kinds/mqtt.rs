@@ -66,43 +66,64 @@ pub(super) fn template(node: &Yaml, errors: &mut ErrorCollector) -> Option<Topic
     let text = fields::text(node, errors)?;
 
     // Neither error has a place, because its report would then quote a line that may have the URL.
-    let to_post = match errors.language(node.place) {
-        SourceLanguage::Rust => "to post to it, write `Output::post(\"home/webhook\", URL)`",
-        SourceLanguage::Python | SourceLanguage::Yaml => {
-            "to post to it, make it the `url` of a `fogfun.http.v1/egress`"
-        }
-    };
+    let to_post = advice_to_post(node, errors);
     if is_url(text) {
         let message = format!("in {}, {}", errors.line(node.place), TopicError::Url);
         return errors.reject(Span::NOWHERE, message, to_post.to_owned());
     }
     if let Some(name) = url_variable(node, errors) {
-        let message = format!(
-            "in {}, the value of `{name}` does not begin with `http://` or `https://`, so it would be \
-             published as a topic",
-            errors.line(node.place)
-        );
-        let remedy = match errors.language(node.place) {
-            SourceLanguage::Python => "add the scheme to the value".to_owned(),
-            SourceLanguage::Rust | SourceLanguage::Yaml => {
-                format!("add the scheme to the value, and {to_post}")
-            }
-        };
-        return errors.reject(
-            Span::NOWHERE,
-            message,
-            format!("{remedy}. If it is a topic, rename the variable"),
-        );
+        reject_missing_scheme(node, &name, "rename the variable", errors);
+        return None;
     }
 
     let template = TopicTemplate::parse(text);
     template.map_err(|error| errors.add(node.place, format!("`{text}`: {error}"), None)).ok()
 }
 
+/// Refuses an `Output` that is one variable, and whose default is no topic. The caller has found nothing else
+/// that only a topic can have, so the value may be a secret URL without its scheme.
+pub(super) fn reject_unexplained_variable(node: &Yaml, errors: &mut ErrorCollector) {
+    let Some((_, variable)) = errors.leading_variables.iter().find(|(place, _)| *place == node.place) else {
+        return;
+    };
+    let has_topic_as_default = !variable.default.is_empty() && !is_url(&variable.default);
+    if errors.is_wiring(node.place) && variable.is_whole_value && !has_topic_as_default {
+        let to_publish = match errors.language(node.place) {
+            SourceLanguage::Rust => "write `#[egress(qos = 2)]` above the output",
+            SourceLanguage::Python | SourceLanguage::Yaml => "give the output `qos=2`",
+        };
+        reject_missing_scheme(node, &variable.name.clone(), to_publish, errors);
+    }
+}
+
+fn reject_missing_scheme(node: &Yaml, name: &str, to_publish: &str, errors: &mut ErrorCollector) {
+    let message = format!(
+        "in {}, the value of `{name}` does not begin with `http://` or `https://`, so it would be published as \
+         a topic",
+        errors.line(node.place)
+    );
+    let remedy = match errors.language(node.place) {
+        SourceLanguage::Python => "add the scheme to the value".to_owned(),
+        SourceLanguage::Rust | SourceLanguage::Yaml => {
+            format!("add the scheme to the value, and {}", advice_to_post(node, errors))
+        }
+    };
+    errors.add(Span::NOWHERE, message, format!("{remedy}. If it is a topic, {to_publish}"));
+}
+
+fn advice_to_post(node: &Yaml, errors: &ErrorCollector) -> &'static str {
+    match errors.language(node.place) {
+        SourceLanguage::Rust => "to post to it, write `Output::post(\"home/webhook\", URL)`",
+        SourceLanguage::Python | SourceLanguage::Yaml => {
+            "to post to it, make it the `url` of a `fogfun.http.v1/egress`"
+        }
+    }
+}
+
 /// Returns the name of the variable with which this value begins, if that name says that it is a URL.
 fn url_variable(node: &Yaml, errors: &ErrorCollector) -> Option<String> {
-    let (_, name) = errors.leading_variables.iter().find(|(place, _)| *place == node.place)?;
-    name.to_ascii_uppercase().ends_with("URL").then(|| name.clone())
+    let (_, variable) = errors.leading_variables.iter().find(|(place, _)| *place == node.place)?;
+    variable.name.to_ascii_uppercase().ends_with("URL").then(|| variable.name.clone())
 }
 
 /// Reads `user` and `passwordFile`.

@@ -16,6 +16,10 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
     let mut fields = MappingReader::new(spec, "`spec` of `fogfun.mqtt.v1/egress`", errors)?;
     let topic_node = fields.optional("topic");
     let topic = topic_node.and_then(|node| mqtt::template(node, errors));
+    let has_key_of_topic = KEYS_OF_TOPIC.iter().any(|key| fields.optional(key).is_some());
+    if let Some(node) = topic_node.filter(|_| topic.is_some() && !has_key_of_topic) {
+        mqtt::reject_unexplained_variable(node, errors);
+    }
     let qos = mqtt::qos(&mut fields, errors);
     let retain = fields.optional("retain").and_then(|node| fields::boolean(node, errors));
 
@@ -111,6 +115,9 @@ fn reject_url_arguments(fields: &mut MappingReader<'_>, errors: &mut ErrorCollec
         }
     }
 }
+
+/// The keys that show that an `Output` is meant for a topic, and not for a URL.
+const KEYS_OF_TOPIC: [&str; 4] = ["qos", "retain", "broker", "homeAssistant"];
 
 /// Each key of module.yaml with the argument that sets it.
 const URL_ARGUMENTS: [(&str, &str); 6] = [

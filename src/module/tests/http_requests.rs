@@ -1,6 +1,7 @@
 //! What the HTTP ingresses of a module make of requests.
 
 use bytes::Bytes;
+use fogfun_core::connector::format::PayloadReader;
 use fogfun_core::function::testing::Nothing;
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::TypedValue;
@@ -172,7 +173,7 @@ fn a_query_string_is_the_value_alone_or_with_a_form() {
     assert_eq!(body(&[]), fields("a=b"));
     assert_eq!(body(&[("content-length", "0"), TEXT]), fields("a=b"));
     assert_eq!(body(&[("content-length", "3"), ("content-type", FORM)]), fields("a=b"));
-    let named = body(&[("fogfun-type", "a/b")]).value(Bytes::new());
+    let named = body(&[("fogfun-type", "a/b")]).value(Bytes::new(), PayloadReader::Function);
     assert_eq!(named, Ok(TypedValue::new("a/b", &br#"{"a":"b"}"#[..])));
     assert_eq!(ask(1, "PUT", "/test/oven/1?a=b", &[]).unwrap_err().status, 400, "the playground");
 }
@@ -304,7 +305,8 @@ fn a_playground_takes_any_method_and_strings() {
 #[test]
 fn bodies_are_values_of_their_type() {
     let value = |body: BodyType, bytes: &'static [u8]| {
-        body.value(Bytes::from_static(bytes)).map_err(|refusal| refusal.status.as_u16())
+        body.value(Bytes::from_static(bytes), PayloadReader::Function)
+            .map_err(|refusal| refusal.status.as_u16())
     };
     assert_eq!(value(BodyType::Text, b"hi"), Ok("hi".into()));
     assert_eq!(value(BodyType::Text, b"\xff"), Err(400));

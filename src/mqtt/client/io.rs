@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use embassy_time::Instant;
-use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::{AlarmKind, DeadLetterKind};
 pub use fogfun_core::connector::MessageId;
 pub use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, IntakeState, SessionStart};
 
@@ -34,8 +34,8 @@ pub enum SessionOutput {
         /// The new value. An empty value deletes the key.
         value: Vec<u8>,
     },
-    /// The broker permanently refused this outgoing record. The worker makes it a dead letter in the current
-    /// epoch.
+    /// The broker permanently refused this outgoing record, or it has expired. The worker makes it a dead
+    /// letter in the current epoch.
     Refused { record: OutboxRecord, reason: String, scope: RefusalScope },
     /// Another node appears to use this client id, so the session stays disconnected until `until`. Pass this
     /// to all of this node's sessions at the same broker, or the two nodes might each keep some of the
@@ -56,9 +56,18 @@ pub enum RefusalScope {
     Record,
     /// The broker would refuse every record on this topic.
     Topic,
+    /// The session itself has given the record up, because of its `giveUpAfter`.
+    Expired,
 }
 
 impl RefusalScope {
+    pub(crate) fn letter_kind(self) -> DeadLetterKind {
+        match self {
+            Self::Record | Self::Topic => DeadLetterKind::Refused,
+            Self::Expired => DeadLetterKind::Expired,
+        }
+    }
+
     pub(super) fn from_reason(reason: u8) -> Self {
         const NOT_AUTHORIZED: u8 = 0x87;
         const TOPIC_NAME_INVALID: u8 = 0x90;

@@ -6,6 +6,7 @@
 //! QoS 0   Send →           committed → PUBLISH
 //! refused by the broker → dead letter, s deleted → done
 //! put off by the broker (0x97) → a pause → PUBLISH again
+//! too old for a PUBLISH → see `expiry`
 //! ```
 //! Invariants:
 //! - Entry s always has packet id 1 + s mod 65,534.
@@ -36,6 +37,7 @@ use super::wire::OutputBuffer;
 use crate::codec::Packet;
 use crate::config::Qos;
 
+mod expiry;
 mod learned_limits;
 mod pace;
 mod record;
@@ -65,6 +67,8 @@ pub(super) struct Outbound {
     suspects: SuspectRecords,
     learned: LearnedLimits,
     pace: PublishPacer,
+    /// Until this time, the stored records that can expire wait for the length of the node's downtime.
+    downtime_awaited_until: Option<Instant>,
     bytes: usize,
     /// Whether the working epoch has a record that is not a reading.
     has_urgent_record: bool,
@@ -82,6 +86,26 @@ pub(super) struct SentRecord {
     was_sent: bool,
     /// The QoS with which the record was published on this connection.
     qos: Option<Qos>,
+    history: RecordHistory,
+    /// On how many connections an expired record has waited for the release of its packet id.
+    releases: u32,
+}
+
+/// What has happened to a record before its present entry, or in an earlier run of the node.
+#[derive(Debug, Default, Clone, Copy, PartialEq)]
+enum RecordHistory {
+    #[default]
+    New,
+    /// It was sent in a session that the broker has lost.
+    SentInLostSession,
+    /// It was stored before the node's start, and may have been sent then.
+    Recovered,
+}
+
+impl SentRecord {
+    fn new(record: OutboxRecord, history: RecordHistory) -> Self {
+        Self { record: Some(record), history, ..Self::default() }
+    }
 }
 
 /// Whether the broker answers a PUBREL for an unknown packet id with "not found". Mosquitto does not, and
@@ -130,7 +154,8 @@ impl Outbound {
                 deletable.push(number);
             } else {
                 bytes += record_bytes(&record);
-                stored.insert(number, SentRecord { record: Some(record), was_sent: true, qos: None });
+                let entry = SentRecord::new(record, RecordHistory::Recovered);
+                stored.insert(number, SentRecord { was_sent: true, ..entry });
             }
         }
 
@@ -148,6 +173,7 @@ impl Outbound {
             suspects: SuspectRecords::default(),
             learned: LearnedLimits::default(),
             pace: PublishPacer::new(spacing),
+            downtime_awaited_until: None,
             bytes,
             has_urgent_record: false,
             readings: 0,
@@ -155,7 +181,7 @@ impl Outbound {
         };
 
         for record in again {
-            outbound.push(record);
+            outbound.push_again(record, RecordHistory::Recovered);
         }
         outbound
     }
@@ -171,13 +197,20 @@ impl Outbound {
         self.enqueue(record);
     }
 
+    /// Adds a record of a lost session.
+    fn push_again(&mut self, record: OutboxRecord, history: RecordHistory) {
+        self.has_urgent_record = true;
+        self.bytes += record_bytes(&record);
+        self.window.push(SentRecord::new(record, history));
+    }
+
     fn enqueue(&mut self, record: OutboxRecord) {
         self.bytes += record_bytes(&record);
         if record.qos == Qos::AtMostOnce {
             self.instant.push_back(record);
             self.window.pass();
         } else {
-            self.window.push(SentRecord { record: Some(record), was_sent: false, qos: None });
+            self.window.push(SentRecord::new(record, RecordHistory::New));
         }
     }
 
@@ -239,9 +272,9 @@ impl Outbound {
         self.pace.pause(now);
     }
 
-    /// When the next record that is delayed by pacing may be published.
+    /// When the next record that is delayed by pacing, or by an unknown downtime, may be published.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.pace.poll_timeout()
+        self.pace.poll_timeout().into_iter().chain(self.downtime_awaited_until).min()
     }
 
     /// The time until which the `rate` delays the next record; `None` without a `rate`.
@@ -285,6 +318,9 @@ impl Outbound {
             if is_open && self.suspects.contains(number) && number > self.window.first() {
                 break;
             }
+            if is_open && self.awaits_downtime(number) {
+                break;
+            }
             if is_open && !(self.pace.admit(now) && self.suspects.admit(number, is_quiet)) {
                 break;
             }
@@ -300,6 +336,10 @@ impl Outbound {
             && let Some(record) = self.instant.pop_front()
         {
             self.bytes -= record_bytes(&record);
+            if record.has_expired(now) {
+                report_refused(record, expiry::UNSENT.to_owned(), RefusalScope::Expired, wire);
+                continue;
+            }
             let packet = packet_of(now, &record, Qos::AtMostOnce, 0, peer);
             if let Some(reason) = unfit(&record, &packet, peer, wire.protocol) {
                 report_refused(record, reason, RefusalScope::Record, wire);
@@ -318,6 +358,9 @@ impl Outbound {
     }
 
     fn continue_entry(&mut self, now: Instant, number: u64, peer: &BrokerLimits, wire: &mut OutputBuffer) {
+        if self.continue_expired(now, number, peer, wire) {
+            return;
+        }
         let Some(entry) = self.window.entry_mut(number) else {
             return;
         };
@@ -402,6 +445,9 @@ impl Outbound {
 
     pub(super) fn on_pubcomp(&mut self, now: Instant, id: u16, reason: u8, wire: &mut OutputBuffer) {
         match self.outstanding(id) {
+            Some((number, HandshakeState::Released { .. }, _)) if self.is_released_after_expiry(number) => {
+                self.give_up(number, wire);
+            }
             Some((number, HandshakeState::Released { record }, _)) => {
                 let is_proof = reason != PACKET_ID_NOT_FOUND && self.unknown == UnknownIdAnswer::IsNotFound;
                 if !is_proof && self.is_doubted(number, record) {
@@ -596,11 +642,15 @@ impl Outbound {
         self.doubted.clear();
 
         let mut count = 0;
-        for SentRecord { record, was_sent, qos } in again.into_iter().map(|entry| entry.of) {
+        for SentRecord { record, was_sent, qos, mut history, .. } in again.into_iter().map(|entry| entry.of) {
             let Some(record) = record else { continue };
+            let has_left = was_sent || qos.is_some();
+            if has_left && history == RecordHistory::New {
+                history = RecordHistory::SentInLostSession;
+            }
             self.bytes -= record_bytes(&record);
-            self.push(record);
-            count += usize::from(was_sent || qos.is_some());
+            self.push_again(record, history);
+            count += usize::from(has_left);
         }
         count
     }
@@ -693,7 +743,9 @@ fn unexpected(id: u16) -> String {
 
 fn report_refused(mut record: OutboxRecord, reason: String, scope: RefusalScope, wire: &mut OutputBuffer) {
     record.hide_url();
-    wire.error(AlarmKind::PublishRefused, format!("{}: {reason}", record.topic));
+    if scope != RefusalScope::Expired {
+        wire.error(AlarmKind::PublishRefused, format!("{}: {reason}", record.topic));
+    }
     wire.outputs.push_back(SessionOutput::Refused { record, reason, scope });
 }
 

@@ -3,7 +3,7 @@
 //! Progress is written in separate log entries (*session entries*), never in an epoch's frame. It records
 //! what the broker knows, and rolling back an epoch does not change that. So progress only advances.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use fogfun_core::state::value::encode;
 use minicbor::{Decode, Encode};
@@ -24,6 +24,9 @@ pub(super) enum HandshakeStage {
 pub(super) struct HandshakeProgress {
     first: u64,
     marks: VecDeque<HandshakeStage>,
+    /// The outgoing records that have expired without a PUBREC, and are released only to free their packet
+    /// ids.
+    expired: BTreeSet<u64>,
 }
 
 #[derive(Encode, Decode)]
@@ -34,6 +37,8 @@ struct StoredProgress {
     /// The stages of the handshakes from `first` on, run-length encoded: each run is `count * 4 + mark`.
     #[n(1)]
     runs: Vec<u64>,
+    #[cbor(n(2), skip_if = "BTreeSet::is_empty")]
+    expired: BTreeSet<u64>,
 }
 
 impl HandshakeProgress {
@@ -64,10 +69,21 @@ impl HandshakeProgress {
             self.marks.resize(place + 1, HandshakeStage::Open);
         }
         self.marks[place] = mark;
+        if mark == HandshakeStage::Done {
+            self.expired.remove(&number);
+        }
         while self.marks.front() == Some(&HandshakeStage::Done) {
             self.marks.pop_front();
             self.first += 1;
         }
+    }
+
+    pub(super) fn note_expired(&mut self, number: u64) {
+        self.expired.insert(number);
+    }
+
+    pub(super) fn has_expired(&self, number: u64) -> bool {
+        self.expired.contains(&number)
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -79,7 +95,7 @@ impl HandshakeProgress {
             }
         }
         let mut out = Vec::with_capacity(16);
-        encode(&StoredProgress { first: self.first, runs }, &mut out);
+        encode(&StoredProgress { first: self.first, runs, expired: self.expired.clone() }, &mut out);
         out
     }
 
@@ -99,7 +115,7 @@ impl HandshakeProgress {
             }
             marks.resize(marks.len() + count, mark);
         }
-        Some(Self { first: stored.first, marks })
+        Some(Self { first: stored.first, marks, expired: stored.expired })
     }
 }
 
@@ -133,6 +149,11 @@ mod tests {
         progress.advance(302, HandshakeStage::Released);
         let bytes = progress.encode();
         assert_eq!(bytes, [0xA2, 0, 0x19, 1, 44, 1, 0x82, 4, 9]);
+        assert_eq!(HandshakeProgress::decode(&bytes), Some(progress.clone()));
+
+        progress.note_expired(301);
+        let bytes = progress.encode();
+        assert_eq!(bytes, [0xA3, 0, 0x19, 1, 44, 1, 0x82, 4, 9, 2, 0x81, 0x19, 1, 45]);
         assert_eq!(HandshakeProgress::decode(&bytes), Some(progress));
         assert_eq!(HandshakeProgress::decode(&[0xA2, 0]), None);
     }

@@ -26,7 +26,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, SiteReport};
+use fogfun_core::admin::{
+    AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus, Reconnections, SiteReport,
+};
 use fogfun_core::backoff::DecorrelatedBackoff;
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{ConnectorNotice, TimerHold};
@@ -123,6 +125,7 @@ pub struct Session {
     stale_ids: Option<StaleIdRelease>,
     liveness: Liveness,
     losses: LossPeriod,
+    reconnections: Option<Reconnections>,
     catch_up: BacklogEndDetector,
     unconfirmed: UnconfirmedRecords,
     reports: SiteReporter,
@@ -204,6 +207,7 @@ impl Session {
             overflow: InboundOverflow::None,
             liveness: Liveness::new(ticks(config.keep_alive)),
             losses: LossPeriod::default(),
+            reconnections: None,
             catch_up: BacklogEndDetector::default(),
             unconfirmed: UnconfirmedRecords::new(&config),
             reports: SiteReporter::default(),
@@ -271,6 +275,10 @@ impl Session {
                 };
             }
             ConnectorInput::Notice(ConnectorNotice::Frozen) => return self.catch_up.on_freeze(now),
+            ConnectorInput::Notice(ConnectorNotice::Downtime(None)) => self.outbound.await_downtime(now),
+            ConnectorInput::Notice(ConnectorNotice::Downtime(Some(time))) => {
+                self.outbound.subtract_downtime(time)
+            }
             ConnectorInput::Notice(ConnectorNotice::LossAccepted) => self.identity.on_loss_accepted(now),
             ConnectorInput::Notice(_) | ConnectorInput::Ids(_) | ConnectorInput::Trigger(_) => return,
             ConnectorInput::Intake(intake) => self.on_intake(now, intake),
@@ -374,6 +382,7 @@ impl Session {
             None => {}
         }
 
+        self.outbound.handle_timeout(now);
         if self.overflow.poll_timeout().is_some_and(|at| at <= now) {
             self.overflow = InboundOverflow::Reading;
             self.liveness.restart_wait(now);
@@ -522,6 +531,7 @@ impl Session {
             unmoved_since_ms: unmoved_since.map(|at| at.as_millis()),
             incarnation: self.identity.incarnation(),
             lost_session: self.losses.last(),
+            reconnections: self.reconnections.filter(|series| series.count > 1),
             intake_open: self.intake != IntakeState::Closed,
             accepted_unfinished: self.inbound.unfinished() as u64,
             outbox_entries: self.outbound.entries() as u64,

@@ -32,6 +32,8 @@ struct RefusedValue<'a> {
     reason: &'a str,
     #[n(2)]
     is_of_topic: bool,
+    #[cbor(n(3), skip_if = "std::ops::Not::not")]
+    has_expired: bool,
 }
 
 #[derive(Encode, Decode)]
@@ -73,7 +75,11 @@ impl SessionMessage {
                 let mut record = Vec::new();
                 encode_outbox(&refused, &mut record);
                 let is_of_topic = scope == RefusalScope::Topic;
-                encode(&RefusedValue { record: &record, reason: &reason, is_of_topic }, &mut bytes);
+                let has_expired = scope == RefusalScope::Expired;
+                encode(
+                    &RefusedValue { record: &record, reason: &reason, is_of_topic, has_expired },
+                    &mut bytes,
+                );
                 REFUSED
             }
             Self::Received { publish, oversize } => {
@@ -104,8 +110,13 @@ impl SessionMessage {
         match posted.value.typename.as_str() {
             RESULT_TYPENAME => decode_outbox(bytes).map(Self::Result),
             REFUSED => {
-                let RefusedValue { record, reason, is_of_topic } = minicbor::decode(bytes).ok()?;
-                let scope = if is_of_topic { RefusalScope::Topic } else { RefusalScope::Record };
+                let RefusedValue { record, reason, is_of_topic, has_expired } =
+                    minicbor::decode(bytes).ok()?;
+                let scope = match (is_of_topic, has_expired) {
+                    (true, _) => RefusalScope::Topic,
+                    (false, true) => RefusalScope::Expired,
+                    (false, false) => RefusalScope::Record,
+                };
                 Some(Self::Refused { record: decode_outbox(record)?, reason: reason.to_owned(), scope })
             }
             RECEIVED => {
@@ -167,7 +178,10 @@ mod tests {
                          \x08\x81\x07\x09\x05";
         let skipped = ReceivedPublish { had_by: vec![3], ..publish.clone() };
         let received_skipped = [b"\xAB", &received[1..], b"\x0A\x81\x03"].concat();
+        let expired = [b"\xA4\x00\x58\x22", &result[..], b"\x01\x60\x02\xF4\x03\xF5"].concat();
+        let scope = RefusalScope::Expired;
         for (post, bytes) in [
+            (SessionMessage::Refused { record: record.clone(), reason: String::new(), scope }, &expired[..]),
             (SessionMessage::Result(record.clone()), &result[..]),
             (SessionMessage::Refused { record, reason: "no".into(), scope: RefusalScope::Topic }, &refused),
             (SessionMessage::Received { publish, oversize: Some(5) }, received),

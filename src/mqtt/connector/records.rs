@@ -203,7 +203,7 @@ pub(super) fn dead_letter_refused(
     worker: &mut dyn WorkerApi,
 ) {
     let envelope = letter_of(&record);
-    let cause = DeadLetterReason::new(DeadLetterKind::Refused, reason);
+    let cause = DeadLetterReason::new(scope.letter_kind(), reason);
     if scope == RefusalScope::Topic && record.qos != Qos::AtMostOnce {
         let topic = RefusedTopic { name: &record.topic, message_id: record.message_id };
         worker.peer().refuse_topic(envelope, cause, topic);
@@ -224,11 +224,18 @@ pub(super) fn letter_of(record: &OutboxRecord) -> Envelope {
 
 /// Makes a dead letter of a result in an ingress's outbox, whose egress no longer shares the session. A retry
 /// returns the result to this outbox.
-pub(super) fn dead_letter_shared(record: OutboxRecord, reason: &str, worker: &mut dyn WorkerApi) {
+pub(super) fn dead_letter_shared(
+    record: OutboxRecord,
+    reason: &str,
+    scope: RefusalScope,
+    worker: &mut dyn WorkerApi,
+) {
     let mut headers = Headers::new();
     headers.push("topic", record.topic.as_bytes());
-    let letter = Envelope::new(None, SessionMessage::Result(record).into_value(), Some(Arc::new(headers)));
-    worker.dead_letter(letter, DeadLetterReason::new(DeadLetterKind::Refused, reason));
+    // The retry of an expired result must not expire at once.
+    let result = SessionMessage::Result(OutboxRecord { expires_at_ms: None, ..record });
+    let letter = Envelope::new(None, result.into_value(), Some(Arc::new(headers)));
+    worker.dead_letter(letter, DeadLetterReason::new(scope.letter_kind(), reason));
 }
 
 /// Wraps an undecoded record for storage as a dead letter or in a backlog.

@@ -1,8 +1,7 @@
 //! Prepares an egress's result for a broker: formats it, announces its topic, and checks its age.
 //!
-//! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire only
-//! there. A result in the outbox may have reached the broker, so it must not also become a dead letter. It
-//! carries its expiry to the broker instead.
+//! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire
+//! there. A result in the outbox carries its expiry, which the session and the broker enforce.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -127,9 +126,9 @@ impl ResultPreparer {
 
     pub(super) fn stamp(&self, now: Instant, envelope: &mut Envelope) {
         if let Some(expiry) = &self.expiry {
-            // Remove any earlier timestamp, so that the age of a retried dead letter counts from now.
+            let sent = expiry.sent_at_of(now, envelope);
             envelope.headers = None;
-            expiry.sent_at(now).write(envelope);
+            sent.write(envelope);
         }
     }
 
@@ -151,7 +150,7 @@ pub(super) fn set_expiry(
     result: &Envelope,
 ) {
     if let Some(expiry) = expiry.filter(|_| !record.retain) {
-        let sent = SentAt::read(result).unwrap_or_else(|| expiry.sent_at(now));
+        let sent = expiry.sent_at_of(now, result);
         let deadline = expiry.deadline(RecordLifetime { sent: Some(sent), timeout_ms: None });
         record.expires_at_ms = deadline.and_then(|deadline| NonZeroU64::new(deadline.as_millis().max(1)));
     }
@@ -182,8 +181,8 @@ pub(super) fn published_topic_of(config: &SessionConfig, envelope: &Envelope) ->
 }
 
 /// Returns how many more results fit into an outbox that holds `unsent` results. A `rate` keeps the outbox
-/// short, because a result there cannot expire, and delays the other egresses of a shared session. The outbox
-/// is refilled when it is half empty, since each refill costs a commit.
+/// short, because a result there cannot yield to a newer one, and delays the other egresses of a shared
+/// session. The outbox is refilled when it is half empty, since each refill costs a commit.
 pub(super) fn room(config: &SessionConfig, unsent: u64) -> Option<usize> {
     if !config.is_paced() {
         return None;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fogfun_core::admin::Counter;
 use fogfun_core::connector::DecodedRecord;
-use fogfun_core::connector::format::{DecodeError, RECORD_TYPENAME};
+use fogfun_core::connector::format::{DecodeError, PayloadReader, RECORD_TYPENAME};
 use fogfun_core::connector::id::{IdReader, RecordFields};
 use fogfun_core::limits::MQTT_PAYLOAD_BYTES_MAX;
 use fogfun_core::value::TypedValue;
@@ -68,7 +68,9 @@ pub fn record_of<'a>(
     publish: &ReceivedPublish,
 ) -> Result<DecodedRecord<'a>, DecodeError> {
     check_size("the payload", &publish.payload)?;
-    let corrected = subscription.format.check(&publish.payload, subscription.value_type.as_deref())?;
+    let reader = PayloadReader::from_method(subscription.method.as_ref());
+    let corrected =
+        subscription.format.check(&publish.payload, subscription.value_type.as_deref(), reader)?;
     if let Some(corrected) = &corrected {
         check_size("the corrected JSON", corrected)?;
     }

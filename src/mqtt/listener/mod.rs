@@ -33,6 +33,7 @@ mod client_list;
 mod config;
 mod context;
 mod declarations;
+mod disk_bound;
 mod filter_tree;
 mod hub;
 pub mod io;
@@ -179,6 +180,10 @@ impl Connector for ListenerConnector {
             {
                 self.state.clock = Some(clock);
                 self.server.sessions.touch_blocked();
+            }
+            ConnectorInput::Notice(ConnectorNotice::DiskFree { bytes }) => {
+                self.state.queues_on_disk.update(self.server.sessions.usage().stored, bytes);
+                self.state.retained_on_disk.update(self.state.status.retained_bytes, bytes);
             }
             ConnectorInput::Notice(ConnectorNotice::Hold(hold)) => self.server.catch_up.on_hold(hold),
             ConnectorInput::Notice(ConnectorNotice::LossAccepted) => {

@@ -14,7 +14,7 @@ pub(super) fn read_default(json: Option<&str>, shape: &Shape) -> Option<Value> {
     }
 }
 
-/// Whether two defaults are the same value. 0 equals 0.0.
+/// Whether two defaults are the same value. 0 equals 0.0, and `None` equals what is zero or empty.
 pub(super) fn are_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.as_f64() == other.as_f64(),
@@ -25,6 +25,18 @@ pub(super) fn are_equal(one: &Value, other: &Value) -> bool {
             let has_equal = |(key, value)| other.get(key).is_some_and(|other| are_equal(value, other));
             one.len() == other.len() && one.iter().all(has_equal)
         }
+        (Value::Null, other) | (other, Value::Null) => is_empty(other),
         _ => one == other,
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(truth) => !truth,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(entries) => entries.is_empty(),
     }
 }

@@ -5,12 +5,12 @@
 //! | a field without `expires` | has its topic or entity, or else an equal default and a fitting type |
 //! | a published field | has its topic or entity in another class |
 //! | an attribute within such a field | is in its dataclass, with an equal default and a fitting type |
-//! | the fixed id of a class | publishes such a field to the same topic |
+//! | a fixed id of a class or its inputs | publishes such a field to the same topic |
 //! | windows | has the same kind of result, and the same code for `reduce` |
 //! | a table or buffer | is a table or buffer, whose types are not declared |
 //! | a class with state | stores anything, and has all its states, all its inputs, or a field's topic |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::suspected_rename::RenamedPart;
@@ -111,10 +111,13 @@ impl ClassComparison<'_> {
         old: &DeclaredField,
         new: &DeclaredField,
     ) -> Option<SuspectedRename> {
-        let (old_id, new_id) = self.before.id.as_ref().zip(self.now.id.as_ref())?;
-        if old_id == new_id || !shares_topic((self.before, old), (self.now, new)) {
-            return None;
-        }
+        let old_ids = fixed_ids(self.before);
+        let new_ids = fixed_ids(self.now);
+        let added = new_ids.difference(&old_ids);
+        let pairs = added.flat_map(|new_id| old_ids.iter().map(move |old_id| (*old_id, *new_id)));
+        let (old_id, new_id) = pairs
+            .filter(|(old_id, new_id)| have_one_outlet((Some(old_id), old), (Some(new_id), new)))
+            .min_by_key(|(old_id, _)| new_ids.contains(old_id))?;
 
         let what = format!("the object `{old_id}` of {}, which publishes `{}`,", self.now.name, new.name);
         Some(SuspectedRename {
@@ -285,8 +288,17 @@ fn lasting_states(class: &DeclaredClass) -> impl Iterator<Item = &String> {
 
 /// Whether two fields, each with its class, have one topic or one entity.
 fn shares_topic(old: (&DeclaredClass, &DeclaredField), new: (&DeclaredClass, &DeclaredField)) -> bool {
-    let outlets = |(class, field): (&DeclaredClass, &DeclaredField)| -> Vec<String> {
-        let with_id = |text: &String| text.replace("{id}", class.id.as_deref().unwrap_or("{id}"));
+    have_one_outlet((old.0.id.as_ref(), old.1), (new.0.id.as_ref(), new.1))
+}
+
+fn fixed_ids(class: &DeclaredClass) -> BTreeSet<&String> {
+    class.id.iter().chain(&class.input_ids).collect()
+}
+
+/// Whether two fields, each with the fixed id of its object, have one topic or one entity.
+fn have_one_outlet(old: (Option<&String>, &DeclaredField), new: (Option<&String>, &DeclaredField)) -> bool {
+    let outlets = |(id, field): (Option<&String>, &DeclaredField)| -> Vec<String> {
+        let with_id = |text: &String| text.replace("{id}", id.map_or("{id}", String::as_str));
         field.topic.iter().chain(&field.unique_ids).map(with_id).collect()
     };
     let of_new = outlets(new);

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, CallMessage};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
+use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, list_at};
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, ShapeTracer};
@@ -199,7 +200,12 @@ fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> 
     if shape.is_bytes() {
         return decode(BYTES_TYPENAME, &answer.body_bytes()).or(Err(String::new()));
     }
-    let body = answer.body.as_deref().ok_or_else(String::new)?;
+    let marked = if answer.body.is_none() { MarkedJson::new(&answer.body_bytes()) } else { None };
+    if let Some(marked) = &marked {
+        marked.check_whole(&shape, &tracer.structs).map_err(|error| format!(": {error}"))?;
+    }
+    let readable = marked.as_ref().and_then(|marked| str::from_utf8(&marked.bytes).ok());
+    let body = answer.body.as_deref().or(readable).ok_or_else(String::new)?;
     let strictly = match shape.present().kind() {
         Kind::Text | Kind::Any => return Err(String::new()),
         Kind::Bool | Kind::Int | Kind::Float => decode_text(body.trim().trim_matches('"'), &shape),

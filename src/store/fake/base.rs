@@ -212,7 +212,7 @@ impl BaseWriter for SimBase {
         content.transactions += 1;
         match fault {
             Some(DiskFault::Fails(std::io::ErrorKind::StorageFull)) => {
-                return Err(BaseError::Full("simulated".to_owned()));
+                return Err(BaseError::Full { text: "simulated".to_owned(), is_disk_full: false });
             }
             Some(DiskFault::Fails(_)) => return Err(BaseError::Failed("simulated".to_owned())),
             Some(DiskFault::Crash) if content.transactions.is_multiple_of(2) => {
@@ -223,7 +223,7 @@ impl BaseWriter for SimBase {
         }
         let changes: Vec<_> = changes.collect();
         if content.space.is_some_and(|space| !content.fits(&changes, space)) {
-            return Err(BaseError::Full("simulated".to_owned()));
+            return Err(BaseError::Full { text: "simulated".to_owned(), is_disk_full: false });
         }
         let keys = changes.len();
         let BaseContent { values, audit, .. } = &mut *content;

@@ -257,6 +257,7 @@ impl<D: LogDirectory, B: BaseWriter> Store<D, B> {
             commit_note,
             kept: PendingWrite { follows: 0, entries: Vec::new(), term_and_vote: scan.term_and_vote },
             write_blocked: None,
+            is_disk_full_for_base: false,
         };
         (store, scan)
     }

@@ -3,10 +3,12 @@
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::expiry::SentAt;
-use fogfun_core::connector::io::{ConnectorInput, ConnectorNotice, IntakeState, SessionStart, SocketRequest};
+use fogfun_core::connector::io::{
+    ClockSyncStatus, ConnectorInput, ConnectorNotice, IntakeState, SessionStart, SocketRequest,
+};
 use fogfun_core::connector::{
-    AllConfigs, Connector, ConnectorStart, DeadLetterReason, MessageId, OutgoingValue, SendError,
-    StoredEntries, UNDECODED_TYPENAME, WorkerApi,
+    AllConfigs, Connector, ConnectorRole, ConnectorStart, DeadLetterReason, MessageId, OutgoingValue,
+    SendError, StoredEntries, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
@@ -147,7 +149,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ConnectorNotice::Source { of, is_reached: false } => {
                 return self.connectors.outages.on_lost(now, of);
             }
-            ConnectorNotice::Clock(reading) => self.watch_clock(now, reading),
+            ConnectorNotice::Clock(reading) => {
+                if reading.source != ClockSyncStatus::Guess {
+                    self.connectors.trusted_clock = Some(reading);
+                }
+                self.watch_clock(now, reading);
+            }
             _ => {}
         }
         if notice == ConnectorNotice::LossAccepted {
@@ -173,6 +180,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     pub(crate) fn notify_connectors(&mut self, now: Instant, input: impl Fn() -> ConnectorInput) {
         for position in 0..self.connectors.open.len() {
             self.handle_connector_input(now, self.connectors.open[position], input());
+        }
+    }
+
+    /// Passes a notice to the MQTT listener, if it runs on this worker.
+    pub(crate) fn notify_listener(&mut self, now: Instant, notice: ConnectorNotice) {
+        let listener = self.connectors.slots.position(|slot| slot.config.role() == ConnectorRole::Listener);
+        if let Some(index) = listener.filter(|index| self.connectors.is_open(*index)) {
+            self.handle_connector_input(now, index, ConnectorInput::Notice(notice));
         }
     }
 
@@ -322,9 +337,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         argument: TypedValue,
         urgency: Urgency,
     ) {
-        let envelope = Envelope::new(caller, argument, None);
+        let mut envelope = Envelope::new(caller, argument, None);
         if envelope.value.typename == QUESTION_TYPENAME {
             return self.pass_question(now, connector, from, envelope);
+        }
+
+        // The age of a result counts while it waits for the worker of its egress.
+        let slot = &self.connectors.slots[connector];
+        if slot.connector.is_none() && slot.config.has_expiry() && !slot.is_posted(&envelope) {
+            SentAt::new(now, self.connectors.trusted_clock).write(&mut envelope);
         }
         self.pass_envelope(now, connector, from, envelope, urgency);
     }
@@ -569,8 +590,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Ok(())
     }
 
-    pub(crate) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
+    pub(crate) fn retry_record(&mut self, now: Instant, target: &Address, mut envelope: Envelope) {
         let time_ms = envelope.time_ms();
+        // The age of a retried result counts from now.
+        SentAt::erase(&mut envelope);
+
         // A retry suggests that the operator has fixed the cause, so also retry the refused results that wait
         // in the egress's backlog.
         if let Some(index) = self.connectors.find(target.id()) {

@@ -1,8 +1,8 @@
 //! Makes dead letters of the results that have waited in a backlog for longer than their egress allows.
 //!
 //! A backlog is ordered by age, so only its first record needs checking. The egress decides whether that
-//! record has expired. Results in the outbox never expire here, because the peer may have received them
-//! already.
+//! record has expired. The connector itself gives up the results in its outbox, which the peer may have
+//! received already.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::DeadLetterKind;

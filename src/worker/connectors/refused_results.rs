@@ -274,12 +274,7 @@ impl TopicHash {
 
     /// Removes the header with the topic hash from a refused result that leaves the backlog.
     pub(super) fn erase(envelope: &mut Envelope) {
-        let Some(headers) = envelope.headers.take() else { return };
-        let mut others = Headers::new();
-        for (name, value) in headers.iter().filter(|(name, _)| *name != HEADER) {
-            others.push(name, value);
-        }
-        envelope.headers = Some(Arc::new(others));
+        Headers::remove(&mut envelope.headers, &[HEADER]);
     }
 }
 

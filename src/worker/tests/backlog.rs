@@ -6,7 +6,7 @@ use fogfun_advice::health::judge;
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
-use fogfun_core::value::TypeName;
+use fogfun_core::value::{Address, TypeName};
 use fogfun_mqtt::config::Qos;
 use fogfun_mqtt::record::MqttRecord;
 use fogfun_store::fake::disk::SimDisk;
@@ -147,6 +147,26 @@ fn a_small_disk_closes_the_intake_and_folds_the_log_before_waiting_messages_fill
         bench.live();
         assert!(bench.workers[0].account.is_intake_open());
     }
+}
+
+#[test]
+fn results_that_wait_for_the_worker_of_a_full_backlog_close_the_intake_before_they_fill_a_small_disk() {
+    let function = module(|context, _| {
+        context.egress(&OUT, MqttRecord::new("t", "x".repeat(50_000)).qos(Qos::ExactlyOnce))
+    });
+    let mut bench = Bench::new(2, WorkerLimits { memory_bytes: 8 << 20, ..limits() }, function);
+    let other = 1 - bench.owner(&Address::new(CONNECTOR_TYPE, OUT.as_str()).unwrap());
+    for worker in 0..2 {
+        bench.tell(worker, WorkerInput::Broadcast(Broadcast::DiskFree { bytes: 8 << 20 }));
+    }
+
+    let mut results = 0;
+    while bench.workers[other].account.is_intake_open() && results < 200 {
+        bench.send(&address("test/a", &id_of(other, 2)), "");
+        bench.live();
+        results += 1;
+    }
+    assert!((80..150).contains(&results), "{results}");
 }
 
 #[test]

@@ -212,7 +212,7 @@ fn a_clock_that_is_set_after_the_start_brings_ticks_and_timers_in_their_order() 
     rig.send(&id_of(1, 2), "after 120 x two");
     rig.bench.live();
     rig.bench.restart(2);
-    rig.bench.workers.iter_mut().for_each(|worker| worker.await_downtime());
+    rig.bench.workers.iter_mut().for_each(|worker| worker.await_downtime(rig.bench.now));
     rig.show_clock(ClockSyncStatus::Guess);
     assert_eq!(rig.wait(5), NOTHING);
     rig.broadcast(Broadcast::Downtime(fogfun_core::backoff::ticks(8 * HOUR)));

@@ -45,7 +45,7 @@ fn tell(bench: &mut Bench, id: &str, text: &str) {
 
 fn reboot(bench: &mut Bench) {
     bench.restart(bench.workers.len());
-    bench.workers.iter_mut().for_each(|worker| worker.await_downtime());
+    bench.workers.iter_mut().for_each(|worker| worker.await_downtime(bench.now));
 }
 
 /// Tells the downtime, and runs until the workers have subtracted it, which takes less than a minute.

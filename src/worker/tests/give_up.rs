@@ -7,7 +7,8 @@ use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use fogfun_core::connector::io::SocketRequest;
 use fogfun_core::connector::io::{ClockSyncStatus, ConnectorNotice, WallClock};
 use fogfun_core::limits::WorkerLimits;
-use fogfun_core::state::key::Key;
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key};
+use fogfun_core::value::Address;
 use fogfun_core::wiring::Wiring;
 use fogfun_module::{Application, Specification};
 
@@ -31,6 +32,10 @@ fn site() -> Bench {
 }
 
 fn site_of(yaml: &str) -> Bench {
+    site_with(1, yaml)
+}
+
+fn site_with(workers: usize, yaml: &str) -> Bench {
     let function = module(|context, _| context.egress(&OUT, "x".repeat(1_000)));
     let specification = Specification::parse("module.yaml", yaml, &|_| None).unwrap();
     let limits = WorkerLimits {
@@ -39,7 +44,7 @@ fn site_of(yaml: &str) -> Bench {
         backlog_bytes_max: 110_000,
         ..limits()
     };
-    Bench::with_application(1, limits, Arc::new(Application::link(function, specification).unwrap()))
+    Bench::with_application(workers, limits, Arc::new(Application::link(function, specification).unwrap()))
 }
 
 fn publish(bench: &mut Bench, results: usize) {
@@ -93,6 +98,26 @@ fn each_result_expires_at_its_own_time_also_over_a_restart() {
     bench.restart(1);
     connect(&mut bench);
     assert_eq!(books(&mut bench), (2, 2, 3));
+}
+
+#[test]
+fn the_age_of_a_result_counts_while_it_waits_for_another_worker() {
+    let mut bench = site_with(2, MODULE);
+    let of_egress = bench.owner(&Address::new(CONNECTOR_TYPE, "test/out").unwrap());
+    let sender = address("test/a", &id_of(1 - of_egress, 2));
+    bench.live();
+
+    // The egress's worker stands still while its backlog is full, and grants no credit.
+    bench.tell(of_egress, WorkerInput::Broadcast(Broadcast::DiskFree { bytes: 0 }));
+    for _ in 0..10 {
+        bench.send(&sender, "");
+        bench.live();
+    }
+    assert!(bench.status(1 - of_egress).messages_unsent > 0);
+
+    wait(&mut bench, 61 * MINUTE);
+    wait(&mut bench, MINUTE);
+    assert_eq!(bench.status(of_egress).dead_letters, 10);
 }
 
 #[test]

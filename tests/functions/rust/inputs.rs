@@ -155,6 +155,9 @@ impl House {
         self.celsius = floors[0].küche;
     }
 
+    #[on("all/{id}")]
+    fn report_all(&self, _floors: Vec<serde_json::Value>) {}
+
     #[on_request]
     fn heat(&mut self, küche: Option<f64>, unit: Option<String>) -> Option<String> {
         self.celsius = küche;
@@ -168,13 +171,26 @@ impl House {
 }
 
 #[test]
-fn a_key_that_is_not_utf_8_refuses_its_record() -> Result {
+fn a_key_that_is_not_utf_8_refuses_a_record_that_misses_such_a_key() -> Result {
     let mut harness = Harness::new(App::new("home").with::<House>())?;
     assert_says(&failure(harness.publish("house/a", b"[{\"k\xfcche\": 21.5}]")), r"`k\xfcche` is not UTF-8");
     assert_says(&failure(harness.publish("house/a", b"[{\"b\xfcro\": 19}]")), r"`b\xfcro` is not UTF-8");
 
     harness.publish("house/a", r#"[{"küche": 21.5}]"#)?;
     assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
+    Ok(())
+}
+
+#[test]
+fn a_key_that_is_not_utf_8_costs_no_record_that_has_all_wanted_keys() -> Result {
+    let mut harness = with_room();
+    harness.publish("zigbee/a", b"{\"celsius\": 20, \"H\xf6he\": 310}")?;
+    assert_eq!(harness.object::<Room>("a")?.celsius, Some(0.1));
+
+    let mut harness = Harness::new(App::new("home").with::<House>())?;
+    harness.publish("house/a", b"[{\"k\xc3\xbcche\": 21.5, \"b\xfcro\": 19}]")?;
+    assert_eq!(harness.object::<House>("a")?.celsius, Some(21.5));
+    assert_says(&failure(harness.publish("all/a", b"[{\"b\xfcro\": 19}]")), r"`b\xfcro` is not UTF-8");
     Ok(())
 }
 

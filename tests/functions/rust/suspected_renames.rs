@@ -116,6 +116,8 @@ fn in_python_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
         (&[("count: int = 0", "pulses: int = Field(0, name='count')")], ""),
         (&[("count: int = 0", "pass")], ""),
         (&[("count:", "extra: int = 0\n    count:")], ""),
+        (&[("count: int = 0", "pulses: int | None = None")], "count>pulses"),
+        (&[("count: int = 0", "label: str | None = None")], ""),
         (&[("fresh:", "recent:")], ""),
         (&[("def minutes", "def short")], "minutes>short"),
         (&[("def hours", "def long")], "hours>long"),
@@ -160,6 +162,8 @@ fn in_python_an_attribute_and_a_fixed_id_are_suspected_like_a_field() {
     let cases: &[EditCase<'_>] = &[
         (&[("kwh: float = 0", "energy: float = 0.0")], ".kwh>.energy"),
         (&[("kwh: float = 0", "energy: Annotated[float, Key('kwh')] = 0")], ""),
+        (&[("kwh: float = 0", "energy: float | None = None")], ".kwh>.energy"),
+        (&[("peak: float = 1", "limit: float | None = None")], ""),
         (&[("kwh: float = 0", "price: float = 0.3")], ""),
         (&[("kwh: float = 0", "label: str = ''")], ""),
         (&[("kwh: float = 0", "kwh: float = 0\n    energy: float = 0")], ""),
@@ -169,6 +173,29 @@ fn in_python_an_attribute_and_a_fixed_id_are_suspected_like_a_field() {
         (&[("class House", "class Alarm"), (stateless, "")], ""),
     ];
     check_edits_in_python(HOUSE, cases);
+}
+
+#[test]
+fn another_fixed_id_of_an_input_is_suspected_if_its_object_takes_the_topic() {
+    let code = HOUSE.replace(", id='main'", "").replace("'leak/+'", "'leak/+', id='main'")
+        + "    @on_schedule(every=60, id='main')\n    def tick(self): pass\n";
+    let without_ids = [("'leak/+', id='main'", "'leak/+'"), ("60, id='main'", "60")];
+    let cases: &[EditCase<'_>] = &[
+        (&[("'main'", "'home'")], "id main>home"),
+        (&[("'leak/+', id='main'", "'leak/+', id='home'")], "id main>home"),
+        (&[("app=app)", "app=app, id='home')"), without_ids[0], without_ids[1]], "id main>home"),
+        (&[("app=app)", "app=app, id='main')"), without_ids[0], without_ids[1]], ""),
+        (&[("'main'", "'home'"), ("house/total", "{id}/total")], ""),
+        (&[("'main'", "'home'"), ("Field(0, publish='house/total')", "0")], ""),
+        (&[("leak/+", "water/+")], ""),
+    ];
+    check_edits_in_python(&code, cases);
+
+    let main =
+        class!("home/meter" { #[publish("total")] total: i64 } #[on("in", id = "main")] fn add(&self) {});
+    let home =
+        class!("home/meter" { #[publish("total")] total: i64 } #[on("in", id = "home")] fn add(&self) {});
+    assert_eq!(suspects(&main, &home, &[]), "id main>home");
 }
 
 #[test]
@@ -189,6 +216,7 @@ fn in_rust_a_name_is_suspected_only_if_a_new_one_could_take_its_place() {
     for (now, expected) in [
         (class!("home/meter" { energy: i64 }), "total>energy"),
         (class!("home/meter" { #[stored("total")] energy: i64 }), ""),
+        (class!("home/meter" { energy: Option<i64> }), "total>energy"),
         (class!("home/meter" { label: String }), ""),
         (class!("home/meter" { total: i64, energy: i64 }), ""),
         (class!("home/plug" { total: i64, extra: bool }), "home/meter>home/plug"),

@@ -10,6 +10,7 @@ use super::{begin_request, json_state, unpack};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::support::node::{Node, WAIT_MAX};
 use crate::support::subscriber::Subscriber;
+use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 /// Ada's ride has ended while it waits for the tariff of `north`, and Bob's has begun with the same id.
@@ -51,6 +52,21 @@ fn a_result_that_has_not_expired_is_published() {
 
     assert_eq!(first_text(&codes), "4711", "{}", node.log_tail());
     node.stop();
+}
+
+/// The outbox also has the command to unlock, which expires after three seconds.
+#[test]
+fn a_result_that_has_expired_becomes_a_dead_letter() {
+    let Some(mut broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    broker.stop();
+    let Some(mut node) = start(&broker, free_port()) else { return };
+    std::thread::sleep(Duration::from_secs(3));
+
+    broker.start_again();
+    wait_until("the command is a dead letter", 4 * WAIT_MAX, || !node.dead_letters().is_empty());
+    node.stop();
+    let letters = node.dead_letters();
+    assert!(matches!(&letters[..], [it] if it.reason.ends_with("It may have arrived")), "{letters:?}");
 }
 
 fn start(broker: &Mosquitto, http_port: u16) -> Option<Node> {

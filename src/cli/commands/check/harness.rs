@@ -139,14 +139,14 @@ fn remember(seen: &mut SeenMessageIds, RememberedId { now_ms, ingress, key, .. }
 fn decode_from_kafka(module: &Specification, position: usize, topic: &str, payload: &Bytes) -> Answer {
     let connectors = module.connectors();
     let source = connectors.iter().flat_map(|config| config.sources()).nth(position);
-    let IngressTopic { format, value_type, .. } = source.ok_or("the module has no such topic")?;
+    let IngressTopic { format, reader, value_type, .. } = source.ok_or("the module has no such topic")?;
     // A test has no other way to send a tombstone.
     if payload.is_empty() && matches!(format, PayloadFormat::Number | PayloadFormat::Json) {
         return Ok(Value::Null);
     }
 
     let refuse = |error| refusal(topic, &error);
-    let corrected = format.check(payload, value_type.map(|name| name.as_str())).map_err(refuse)?;
+    let corrected = format.check(payload, value_type.map(|name| name.as_str()), reader).map_err(refuse)?;
     let value = format.decode(corrected.as_ref().unwrap_or(payload), value_type.cloned()).map_err(refuse)?;
     Ok(message(None, &value))
 }

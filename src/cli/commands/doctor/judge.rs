@@ -343,6 +343,21 @@ pub(super) fn broker(
         found.push(CheckResult::warn(&name, text, advice));
     }
 
+    // Only MQTT 5 tells the broker an expiry, and a retained result has none.
+    let expires = |role: &&Role| matches!(role, Role::Egress(it) if it.give_up_after.is_some() && !it.retain);
+    if let Some(version) = broker.version.as_deref().filter(|version| mishandles_expiry(version))
+        && session.broker.protocol == Protocol::V5
+        && roles.iter().any(expires)
+    {
+        let text = format!(
+            "{place} is {version}, in which expired results can hold back later ones, so an old command may \
+             arrive after a newer one"
+        );
+        let advice = "upgrade Mosquitto to 2.0.15 or newer. Until then, FogFun's settings make that rare \
+                      (docs/reference/mosquitto.md)";
+        found.push(CheckResult::warn(&name, text, advice));
+    }
+
     if let Some(dropped) = broker.dropped.filter(|dropped| *dropped > 0) {
         let text = format!("{place} has dropped {dropped} records since its start");
         let advice = remedy(
@@ -363,6 +378,13 @@ pub(super) fn broker(
         found.push(CheckResult::ok(&name, format!("{place}, {version}; {dropped}")));
     }
     found
+}
+
+/// Whether the text of `$SYS/broker/version` is that of a Mosquitto before 2.0.15.
+fn mishandles_expiry(version: &str) -> bool {
+    let Some(numbers) = version.strip_prefix("mosquitto version ") else { return false };
+    let numbers: Result<Vec<u32>, _> = numbers.split('.').map(str::parse).collect();
+    numbers.is_ok_and(|numbers| numbers[..] < [2, 0, 15][..])
 }
 
 fn unreachable_broker(name: &str, place: &str, error: &ClientError) -> CheckResult {
@@ -410,6 +432,7 @@ fn qos_wanted(role: &Role) -> Qos {
 
 #[cfg(test)]
 mod tests {
+    use fogfun_mqtt::config::{EgressConfig, PayloadFormat};
     use std::time::Duration;
 
     use fogfun_core::connector::shared_session::EgressSourceKind;
@@ -562,6 +585,26 @@ mod tests {
         older.broker.protocol = Protocol::V311;
         let assumed = super::broker(&older, &roles, &Ok(with(|ack| ack.receive_maximum = Some(20))));
         assert!(assumed[0].text.ends_with("the node assumes 20"), "{}", assumed[0].text);
+
+        for (version, retain, protocol, is_reported) in [
+            ("mosquitto version 2.0.11", false, Protocol::V5, true),
+            ("mosquitto version 1.6.9", false, Protocol::V5, true),
+            ("mosquitto version 2.0.15", false, Protocol::V5, false),
+            ("mosquitto version 2.1.0", false, Protocol::V5, false),
+            ("another 1.0.0", false, Protocol::V5, false),
+            ("mosquitto version 2.0.11", true, Protocol::V5, false),
+            ("mosquitto version 2.0.11", false, Protocol::V311, false),
+        ] {
+            let give_up_after = Some(std::time::Duration::from_secs(10));
+            let egress = EgressConfig::new(Qos::ExactlyOnce, PayloadFormat::Raw);
+            let role = Role::Egress(EgressConfig { give_up_after, retain, ..egress });
+            older.broker.protocol = protocol;
+            let facts = Ok(BrokerFacts { version: Some(version.to_owned()), ..good.clone() });
+            let reports = |roles: &[&Role]| {
+                super::broker(&older, roles, &facts).iter().any(|it| it.text.contains("expired results"))
+            };
+            assert_eq!((reports(&[&role]), reports(&roles)), (is_reported, false), "{version}");
+        }
 
         let weak = with(|ack| {
             ack.qos_max = Qos::AtLeastOnce;

@@ -216,8 +216,8 @@ impl<'a> MatchingIngressSource<'a> {
     fn decode(self, record: &Envelope, payload: Bytes) -> Result<Envelope, DecodeError> {
         match self {
             Self::Mqtt(subscription) => decode_again(subscription, record, payload),
-            Self::Other(IngressTopic { format, value_type, .. }) => {
-                let corrected = format.check(&payload, value_type.map(|name| name.as_str()))?;
+            Self::Other(IngressTopic { format, reader, value_type, .. }) => {
+                let corrected = format.check(&payload, value_type.map(|name| name.as_str()), reader)?;
                 let value = format.decode(&corrected.unwrap_or(payload), value_type.cloned())?;
                 Ok(Envelope { value, ..record.clone() })
             }

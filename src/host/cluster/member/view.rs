@@ -156,6 +156,7 @@ impl<'m> StatusView<'m> {
             wanted: self.membership.boards(),
             other_module: self.boards_with_other_module(),
             lower_limits: self.with_lower_limits(&now.members),
+            smaller_disk: self.with_smaller_disk(),
             fewer_features: self.with_fewer_features(&now.members),
             majority: now.members.majority(),
             boards: now.members.voters.iter().map(|board| self.board_status(*board, now)).collect(),
@@ -166,6 +167,11 @@ impl<'m> StatusView<'m> {
             write_blocked: now.write_blocked.clone(),
             ..ClusterStatus::default()
         }
+    }
+
+    fn with_smaller_disk(&self) -> Option<String> {
+        let (bytes, board) = self.member.least_free_bytes()?;
+        (Some(bytes) != self.member.about().free_bytes).then(|| self.name_of(board))
     }
 
     fn board_status(&self, board: BoardId, now: &MemberStatus) -> BoardStatus {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::connector::OfferOutcome;
+use fogfun_core::connector::format::PayloadReader;
 use fogfun_core::connector::io::DriverMessage;
 use fogfun_core::connector::replies::read_refusal;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
+use fogfun_core::value::message::METHOD;
 use fogfun_core::value::percent::percent_decoded;
 use fogfun_core::value::{Address, TypedValue, suggest};
 use fogfun_http::FullBody;
@@ -202,7 +204,8 @@ fn hand_over(
 ) -> Result<(WaitingClient, Receiver<Answer>), ErrorResponse> {
     let unavailable = |text: &str| ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let RequestHead { target, body: body_type, headers, idempotency, wait } = asked;
-    let value = body.value(body_type)?;
+    let method = headers.as_ref().and_then(|headers| headers.text(METHOD));
+    let value = body.value(body_type, PayloadReader::from_method(method))?;
     if shared.server.is_stopping() {
         return Err(unavailable("the node is stopping"));
     }

@@ -91,6 +91,9 @@ impl ReportRouter {
             MemberReport::Support(support) => {
                 self.main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Support(support))))
             }
+            MemberReport::DiskFree { bytes } => {
+                self.main.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::DiskFree { bytes })))
+            }
             MemberReport::Summary(text) => {
                 log::info!("{text}");
                 self.supervisor.status(&text);

@@ -256,7 +256,7 @@ impl Connector for FunctionEgress {
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
-        let sent = self.config.give_up_after.map(|_| self.expiry.sent_at(now));
+        let sent = self.config.give_up_after.map(|_| self.expiry.sent_at_of(now, envelope));
         let kept_id = kept_key::read(envelope);
         RecordSendMetadata { salt: Some(self.salt), sent }.write(envelope);
         if let Some(message_id) = kept_id {

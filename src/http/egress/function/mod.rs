@@ -70,7 +70,7 @@ impl ConnectorConfig for FunctionEgressConfig {
         self.has_readings()
     }
 
-    fn follows_clock(&self) -> bool {
+    fn has_expiry(&self) -> bool {
         self.give_up_after.is_some()
     }
 

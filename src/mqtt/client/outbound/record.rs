@@ -39,7 +39,7 @@ pub(super) fn packet_of<'a>(
         correlation_data: find(CORRELATION_DATA).map(str::as_bytes),
         user_properties,
         message_id: (record.message_id != MessageId::NONE).then(|| record.message_id.as_bytes()),
-        expiry_s: left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX).max(1)),
+        expiry_s: left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX)),
     }
 }
 

@@ -23,7 +23,7 @@
 use embassy_time::{Duration, Instant};
 
 use super::resumed_backlog::ResumedBacklog;
-use crate::codec::ConnAck;
+use crate::codec::{ConnAck, Publish};
 use crate::config::Qos;
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub(super) struct BacklogEndDetector {
     /// Set from the resumption of a session until the end of its queue.
     resumed: Option<ResumedBacklog>,
     /// Set from the end of a backlog that needs a new connection until that connection's CONNACK.
-    is_reconnecting: bool,
+    reconnecting_since: Option<Instant>,
 }
 
 /// What the session must do after the answer to a probe.
@@ -79,7 +79,12 @@ impl BacklogEndDetector {
         self.is_awaited = false;
         self.queued_until = None;
         self.resumed = None;
-        self.is_reconnecting = false;
+        self.reconnecting_since = None;
+    }
+
+    /// Whether the next connection is for the rest of a backlog.
+    pub(super) fn is_reconnecting(&self) -> bool {
+        self.reconnecting_since.is_some()
     }
 
     pub(super) fn is_awaited(&self) -> bool {
@@ -95,9 +100,9 @@ impl BacklogEndDetector {
     /// `window` is the most records that the broker is expected to send ahead.
     pub(super) fn on_connack(&mut self, now: Instant, ack: &ConnAck, window: u16) {
         let is_resumed = self.has_marks && ack.session_present;
-        let is_repeat = std::mem::take(&mut self.is_reconnecting);
+        let deferred_since = self.reconnecting_since.take();
         self.queued_until = is_resumed.then(|| now + QUEUED_MAX);
-        self.resumed = is_resumed.then(|| ResumedBacklog::new(now, window, is_repeat));
+        self.resumed = is_resumed.then(|| ResumedBacklog::new(now, window, deferred_since));
         self.in_flight_peak = 0;
         self.probe = None;
         self.restart(now);
@@ -120,15 +125,15 @@ impl BacklogEndDetector {
 
     /// Whether the session must leave a PUBLISH unanswered, so that the next connection brings it again.
     pub(super) fn defers(&self, qos: Qos) -> bool {
-        self.is_reconnecting && qos != Qos::AtMostOnce
+        self.reconnecting_since.is_some() && qos != Qos::AtMostOnce
     }
 
     /// A PUBLISH has arrived, while `in_flight` others are unacknowledged.
-    pub(super) fn on_publish(&mut self, qos: Qos, in_flight: usize) {
+    pub(super) fn on_publish(&mut self, publish: &Publish, in_flight: usize) {
         if let Some(resumed) = &mut self.resumed {
-            resumed.on_publish(qos);
+            resumed.on_publish(publish);
         }
-        if qos == Qos::AtMostOnce {
+        if publish.qos == Qos::AtMostOnce {
             return;
         }
 
@@ -164,7 +169,7 @@ impl BacklogEndDetector {
     ) -> ProbeVerdict {
         let Some(records) = self.probe.take() else { return ProbeVerdict::Continue };
         self.next_probe = Some(now + PROBE_INTERVAL);
-        if self.is_reconnecting {
+        if self.reconnecting_since.is_some() {
             return if records == 0 && held == 0 { ProbeVerdict::Reconnect } else { ProbeVerdict::Continue };
         }
 
@@ -195,7 +200,7 @@ impl BacklogEndDetector {
 
     fn on_end_found(&mut self, now: Instant) {
         if self.resumed.as_ref().is_some_and(|resumed| resumed.needs_reconnection(now)) {
-            self.is_reconnecting = true;
+            self.reconnecting_since = Some(now);
         } else {
             self.end();
         }

@@ -59,6 +59,10 @@ impl Session {
             return;
         }
 
+        let is_for_backlog = self.catch_up.is_reconnecting();
+        self.reconnections =
+            Some(Reconnections::continued(self.reconnections, now.as_millis(), is_for_backlog));
+
         // With MQTT 3.1.1 the broker chooses its window, and does not say which.
         let window = match self.config.broker.protocol {
             Protocol::V5 => self.config.receive_maximum,

@@ -22,7 +22,7 @@ impl Session {
         if self.stopping.is_some() || self.catch_up.defers(incoming.publish.qos) {
             return;
         }
-        self.catch_up.on_publish(incoming.publish.qos, self.inbound.in_flight() + self.held.count());
+        self.catch_up.on_publish(&incoming.publish, self.inbound.in_flight() + self.held.count());
 
         // An egress never buffers a PUBLISH, since it passes none to a function. A full buffer would stop it
         // from reading the broker's acknowledgements, which the overloaded worker may be waiting for.

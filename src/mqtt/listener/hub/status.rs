@@ -67,7 +67,7 @@ impl Hub {
     ) -> Option<DeclaredStatus> {
         let declared = session.declared.as_ref()?;
         let faults = state.client_faults.get(&session.id)?;
-        let room = state.config.stored_bytes_max.saturating_sub(sessions.usage().stored);
+        let room = state.queues_bytes_max().saturating_sub(sessions.usage().stored);
         let is_unreadable = |topic: &&String| !state.allows(session.identity(), TopicAction::Read, topic);
         let is_unwritable = |topic: &&String| !state.allows(session.identity(), TopicAction::Write, topic);
         let is_unrouted = |topic: &&String| !dispatcher.has_receiver(topic, sessions, state);

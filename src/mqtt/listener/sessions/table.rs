@@ -196,7 +196,7 @@ impl SessionTable {
     /// Enforces the limits on memory and storage, by dropping records of the clients that hold the most.
     pub(crate) fn shed(&mut self, context: &mut ListenerContext<'_>) {
         self.shed_from_memory(context);
-        if self.usage.stored > context.state.config.stored_bytes_max
+        if self.usage.stored > context.state.queues_bytes_max()
             && let Some(session) = self.touch_longest(|session| session.queue.stored_bytes())
         {
             let bytes_max = session.queue.stored_bytes() / 16 * 15;

@@ -3,7 +3,7 @@
 The node keeps the declarations that last ran, and compares the next ones with them: src/objects/edits.rs.
 
     version, name, place
-    classes        by type: name, place, id, fields, windows, reducers, methods, topics
+    classes        by type: name, place, id, input_ids, fields, windows, reducers, methods, topics
       fields       by state: name, place, type, expires, topic, has_entity, unique_ids
       windows      by state: whether they have `reduce`
       reducers     by state: a checksum of the code of `reduce`
@@ -140,6 +140,11 @@ def _topics(members: Members) -> list[str]:
     return sorted({mark.keys["topic"] for mark in marks if mark.kind in ("topic", "kafka")})
 
 
+def _input_ids(members: Members) -> list[str]:
+    ids = (mark.keys.get("id") for method in members.methods.values() for mark in method.marks)
+    return sorted({id for id in ids if isinstance(id, str) and "{" not in id})
+
+
 class _Writer:
     def __init__(self, app: App) -> None:
         self.dataclasses: Declared = {}
@@ -161,6 +166,7 @@ class _Writer:
             "name": members.cls.__name__,
             "place": str(members.place),
             "id": members.id,
+            "input_ids": _input_ids(members),
             "fields": fields,
             "windows": {it.state: it.options["reduce"] is not None for it in members.window_methods},
             "reducers": _reducers(members),

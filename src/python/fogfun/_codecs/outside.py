@@ -34,6 +34,7 @@ from .codec import (
     spelled,
     unchanged,
     union,
+    write_datetime,
 )
 from .keys import NOT_NUMBERS, KeyReader
 from .models import Invalid, StrictCodecs, model_codec
@@ -70,7 +71,7 @@ class OutsideCodecs(Codecs):
 
     def _of_scalar(self, cls: Any) -> Codec | None:
         if cls is datetime:
-            codec = spelled(cls, str, lambda plain: self._localise(_read_moment(plain)), datetime.isoformat)
+            codec = spelled(cls, str, lambda plain: self._localise(_read_moment(plain)), write_datetime)
             return self._respelled(codec, _from_finer_time)
         if is_decimal(cls):
             return spelled(cls, str, lambda plain: _read_decimal(cls, plain), str)

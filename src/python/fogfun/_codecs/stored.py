@@ -27,6 +27,7 @@ from .codec import (
     spelled,
     unchanged,
     union,
+    write_datetime,
 )
 from .hints import signature
 from .unused import UNUSED
@@ -127,7 +128,7 @@ def _is_too_long(duration: timedelta) -> bool:
 
 _SCALARS = {
     **SCALARS,
-    datetime: spelled(datetime, str, _read_datetime, datetime.isoformat),
+    datetime: spelled(datetime, str, _read_datetime, write_datetime),
     date: _refusing(
         date, lambda day: isinstance(day, datetime), "it would lose its time, so write `.date()`"
     ),

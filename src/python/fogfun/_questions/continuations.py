@@ -15,6 +15,7 @@ import base64
 import dataclasses
 import json
 from collections import abc, deque
+from contextlib import suppress
 from functools import cached_property, lru_cache
 from inspect import Parameter
 from typing import Any, Dict, Union, get_args, get_origin
@@ -26,9 +27,11 @@ from .._classes.methods import Method
 from .._classes.readers import localise
 from .._codecs.annotations import UNIONS
 from .._codecs.codec import ANY, Codec, Mismatch, convert, from_text
+from .._codecs.garbled_keys import read_with_garbled_keys
 from .._codecs.hints import evaluate, signature
 from .._codecs.models import StrictCodecs
 from .._codecs.outside import OutsideCodecs
+from .._codecs.packing import payload_format
 from .._codecs.stored import StoredCodecs
 from .._values.json import read_json
 from .._values.plain import is_model
@@ -224,6 +227,9 @@ def _plain_body(codec: Codec, answer: Answer) -> Any:
     try:
         text = body.decode("utf-8-sig")
     except UnicodeDecodeError:
+        if payload_format(codec) == "json":
+            with suppress(ValueError):
+                return read_with_garbled_keys(body, codec.shape)
         raise ValueError("it is not UTF-8: ask for `bytes`, and decode them") from None
     if codec.exact is str:
         return text

@@ -23,7 +23,7 @@ from ._clock import Address, Clock, Timer
 from ._module import Module
 
 # A text is matched too, so that these words stay as they are within it.
-_TEXT_OR_NOT_FINITE = re.compile(rb'("(?:\\.|[^"\\])*")|[+-]?(?:nan|infinity|inf)\b', re.IGNORECASE)
+_TEXT_OR_NOT_FINITE = re.compile(rb'("(?:\\.|[^"\\])*")(\s*:)?|[+-]?(?:nan|infinity|inf)\b', re.IGNORECASE)
 
 
 def take_question(clock: Clock, module: Module | None, asker: Address, sent: Any) -> None:
@@ -110,7 +110,7 @@ def _corrected_json(body: bytes) -> bytes:
     """Reads invalid UTF-8 and NaN as the node does. A body that is still no JSON stays as it is."""
     corrected = _TEXT_OR_NOT_FINITE.sub(_corrected_part, re.sub(b"^\\xef\\xbb\\xbf", b"", body))
     try:
-        json.loads(corrected.decode())
+        json.loads(corrected.decode(errors="surrogateescape"))
     except ValueError:
         return body
     return corrected
@@ -119,6 +119,8 @@ def _corrected_json(body: bytes) -> bytes:
 def _corrected_part(found: re.Match[bytes]) -> bytes:
     if not found[1]:
         return b"null"
+    if found[2]:
+        return found[0]
     try:
         found[1].decode()
     except UnicodeDecodeError:

@@ -49,6 +49,22 @@ class Variables(unittest.TestCase):
             self.assertIn("`NOTIFY_URL` does not begin with", str(refusal.exception))
             self.assertNotIn("hush", str(refusal.exception))
 
+    def test_an_output_that_is_one_variable_must_show_that_it_is_a_topic(self):
+        with patch.dict(os.environ, WEBHOOK="ntfy.sh/hush"):
+            for output in ['"${WEBHOOK}"', '"${WEBHOOK:-https://ntfy.sh/test}"']:
+                with self.subTest(output), self.assertRaises(Exception) as refusal:
+                    Harness(application(f"Output({output}, str)"))
+                self.assertRegex(str(refusal.exception), "(?s)`WEBHOOK` does not begin with.*`qos=2`")
+                self.assertNotIn("hush", str(refusal.exception))
+
+            for output in [
+                'Output("${WEBHOOK}", str, qos=2)',
+                'Output("${WEBHOOK}", str, retain=False)',
+                'Output("${WEBHOOK:-alerts}", str)',
+            ]:
+                effects = Harness(application(output)).publish("leak/a", "wet")
+                self.assertEqual(effects.published, [("ntfy.sh/hush", "wet")], output)
+
     def test_a_test_runs_without_the_variable(self):
         for output, keywords, topic in [
             ('Output("${UNSET_TARGET}", str)', "", "UNSET_TARGET"),

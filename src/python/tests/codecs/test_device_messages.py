@@ -72,10 +72,43 @@ class Reading(unittest.TestCase):
             with self.subTest(parameter), self.assertRaisesRegex(Reject, r"but is \['not UTF-8', \["):
                 harness_with(parameter).publish("in/x/hall", payload)
 
-    def test_a_key_that_is_not_utf_8_refuses_its_record(self) -> None:
-        for parameter in ["*, value: int = 0, küche: float = -1.0", "*, value: int = 0", "value: dict"]:
-            with self.subTest(parameter), self.assertRaisesRegex(ValueError, r"`k\\xfcche` is not UTF-8"):
-                harness_with(parameter).publish("in/x/hall", b'{"k\xfcche": 21.5}')
+    def test_a_key_that_is_not_utf_8_costs_no_record_unless_the_method_may_need_it(self) -> None:
+        payload = b'{"value": 21, "H\xf6he": 310, "k\xc3\xbcche": 1, "dust": [{"PM2.5": 8, "\xb0": 1}]}'
+        self.check("*, value: int", (payload, "21"))
+        self.check("*, value: int, küche: int = 0, other: int = 0", (payload, "21"))
+        self.check(
+            "*, value: Annotated[List[Dust], Key('dust')]", (payload, "[Dust(fine=8.0, state='idle')]")
+        )
+        self.check("*, value: int, größe: int = 0", (b'{"value": 21, "inner": {"\xb0": 1}}', "21"))
+        for parameter, key in [
+            ("*, value: int, Höhe: int = 0", r"H\\xf6he"),
+            ("*, value: int, Höhe: int", r"H\\xf6he"),
+            ("value: dict", r"H\\xf6he"),
+            ("*, value: int, dust: List[dict]", r"\\xb0"),
+            ("*, value: int, dust: Optional[list] = None", r"\\xb0"),
+        ]:
+            with self.subTest(parameter), self.assertRaisesRegex(Reject, f"`{key}` is not UTF-8"):
+                harness_with(parameter).publish("in/x/hall", payload)
+
+    def test_a_key_that_is_not_utf_8_costs_no_id_and_no_request(self) -> None:
+        members = (
+            "@on('gateway', id='{/id}', message_id='n')\n    def relayed(self, *, n: int): self.out(str(n))\n"
+            "    @on_request\n    def heat(self, *, n: int = 0): self.out(str(n))\n"
+            "    @on_request\n    def lift(self, *, Höhe: int = 0): ..."
+        )
+        harness = harness_with("value: int", ("#MEMBERS", members))
+        payload = b'{"id": 7, "n": 21, "H\xf6he": 310}'
+        self.assertEqual([value for _, value in harness.publish("gateway", payload).published], ["21"])
+
+        # The harness has no public way to send a request's bytes.
+        def request(method: str) -> Any:
+            message = LazyMessage("home/device", "x", Value("application/json", True, payload))
+            effects = harness._call(message, (CLIENT, "client"), encode_headers([("method", method)]))
+            return [value for _, value in harness._with_consequences(effects).published]
+
+        self.assertEqual(request("heat"), ["21"])
+        with self.assertRaisesRegex(Refuse, r"`H\\xf6he` is not UTF-8"):
+            request("lift")
 
     def test_a_text_that_is_not_utf_8_is_refused_in_json_of_any_type(self) -> None:
         members = (

@@ -183,6 +183,7 @@ class OfServices(unittest.TestCase):
         self.assertRegex(paid("list[str]", b'["K\xfcche"]'), refused)
         self.assertRegex(paid("dict[str, int]", b'{"K\xfcche": 1}'), refused)
         self.assertEqual(paid("dict", b'{"unit": "\xb0C"}'), "{'unit': ['not UTF-8', [176, 67]]}")
+        self.assertRegex(paid("list[dict]", b'[{"K\xfcche": 1}]'), refused)
         self.assertEqual(paid("str", "its own \ufffd".encode()), "'its own \ufffd'")
 
     def test_bytes_and_texts_arrive_as_they_are_and_an_empty_body_is_none(self) -> None:

@@ -3,6 +3,7 @@
 //! | a result may | only if |
 //! |---|---|
 //! | be a dead letter, and then never arrive | it has waited for its `giveUpAfter` |
+//! | be a dead letter, and arrive too | its acknowledgement took that long, and the letter says so |
 //! | arrive again, with the same message id | the broker has lost its session; once for each loss |
 //! | be missing | the broker has lost its session, and the log has `release-unproven` for it |
 
@@ -12,6 +13,8 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, DeadLetterEntry, DeadLetterFilter};
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_mqtt::codec::Publish;
+use fogfun_mqtt::config::Qos;
+use fogfun_mqtt::record::MqttRecord;
 
 use crate::counting::without_repeats;
 use crate::simulation::Simulation;
@@ -45,16 +48,21 @@ impl ExpectedOutputs {
             return Err("a session has exceeded the broker's window".to_owned());
         }
 
-        let mut commands = Vec::from_iter(&self.commands);
+        let received = simulation.client(SUBSCRIBER).received().to_vec();
+        let mut unexpired = Vec::from_iter(&self.commands);
+        let mut commands = unexpired.clone();
         for letter in dead_letters(simulation)? {
-            let Some(index) = commands.iter().position(|result| self.has_expired(result, &letter)) else {
+            let Some(index) = unexpired.iter().position(|result| self.has_expired(result, &letter)) else {
                 return Err(format!("a dead letter is early, repeated or not due to expiry: {letter:?}"));
             };
-            commands.remove(index);
+            let result = unexpired.remove(index);
+            let has_arrived = received.iter().any(|publish| result.is_in(publish));
+            if !(has_arrived && letter.reason.ends_with("It may have arrived")) {
+                commands.retain(|other| !std::ptr::eq(*other, result));
+            }
         }
 
-        let received = simulation.client(SUBSCRIBER).received().to_vec();
-        simulation.counts.results_expired = self.commands.len() - commands.len();
+        simulation.counts.results_expired = self.commands.len() - unexpired.len();
         simulation.counts.results_repeated = received.len() - without_repeats(&received).len();
 
         let mut unproven = lost_counts(simulation, &received);
@@ -67,10 +75,13 @@ impl ExpectedOutputs {
     /// Whether the dead letter is this result, and the node was right to give it up.
     fn has_expired(&self, result: &SentResult, letter: &DeadLetterEntry) -> bool {
         let Some((egress, age)) = &self.expiry else { return false };
-        let value =
-            AdminValue::new(&letter.value.typename, TypedValue::from(result.payload.as_str()).bytes());
+        // The letter of a result from the outbox has its record, and one from the backlog has its value.
+        let record = MqttRecord::new(result.topic.as_str(), result.payload.as_bytes());
+        let forms =
+            [TypedValue::from(result.payload.as_str()), record.qos(Qos::ExactlyOnce).retain(false).into()];
+        let is_it = |it: &TypedValue| letter.value.bytes == AdminValue::new(&it.typename, it.bytes()).bytes;
         let is_early = self.has_true_time && letter.at_ms < (result.caused_at + *age).as_millis();
-        result.egress == *egress && letter.value.bytes == value.bytes && letter.kind == "expired" && !is_early
+        result.egress == *egress && forms.iter().any(is_it) && letter.kind == "expired" && !is_early
     }
 }
 

@@ -116,6 +116,34 @@ fn full_storage_costs_the_longest_queue_and_new_retained_topics() {
 }
 
 #[test]
+fn queues_and_retained_values_leave_as_much_of_the_disk_free_as_they_take() {
+    let mut rig = Rig::new();
+    let tell_free =
+        |rig: &mut Rig, bytes| rig.bench.tell(0, WorkerInput::Broadcast(Broadcast::DiskFree { bytes }));
+    let publish = |rig: &mut Rig, numbers: std::ops::Range<u32>| {
+        numbers.for_each(|number| rig.publish(&format!("t/{number}"), &"x".repeat(100_000), RETAIN));
+    };
+    let laptop = rig.subscriber(persistent("laptop"), "t/#", 1);
+    rig.hang_up(laptop);
+
+    tell_free(&mut rig, 0);
+    publish(&mut rig, 0..10);
+    assert_eq!((rig.status().queued, rig.status().retained), (10, 10), "short queues need no free space");
+
+    tell_free(&mut rig, 11_000_000);
+    publish(&mut rig, 10..100);
+    let status = rig.status();
+    assert!((5_500_000..6_100_000).contains(&status.queued_bytes) && status.retained == 59, "{status:?}");
+
+    // Dropping records would free no space, so a disk that others fill costs none.
+    tell_free(&mut rig, 0);
+    tell_free(&mut rig, 0);
+    rig.publish("t/small", "x", 0);
+    assert_eq!(rig.status().dropped, status.dropped);
+    assert_eq!(rig.bench.counter(0, "intake-closed"), 0);
+}
+
+#[test]
 fn full_memory_takes_no_persistent_session_and_no_further_filter_but_a_clean_device() {
     let mut rig = Rig::with(|config| config.memory_bytes = 8_000);
     let client = rig.connect(persistent("a").v5());
