@@ -608,6 +608,8 @@ explain! {
             request.";
         Skipped => "A method has [skipped this record](python.md#inputs), and no other has taken it. The \
             dead letter is [quiet](#quiet-dead-letters).";
+        EndedTimer => "An [ended object](objects.md#how-an-object-ends) has set a timer for itself, such as a \
+            watchdog. The dead letter is [quiet](#quiet-dead-letters).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version stored the dead letter without a kind.";
     }

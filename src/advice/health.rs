@@ -39,10 +39,10 @@ use brokers::{check_brokers, check_problems, check_subscriptions, place_of};
 pub use faults::gets_copy;
 use faults::{check_faults, check_other_number, has_own};
 pub(super) use faults::{is_damaged, keeps_no_copy};
-use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
 use fogfun_core::admin::wording::count;
+use fogfun_core::admin::{AlarmKind, WaitingEnding};
 use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
 use functions::{check_endpoints, check_failing, check_too_large, check_unbound};
@@ -222,6 +222,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> HealthReport {
     problems.extend(listener::check_other_users(cluster));
     problems.extend(listener::check_relays(cluster));
     problems.extend(check_dead_letters(status, &clock));
+    problems.extend(status.workers.iter().flat_map(|worker| &worker.waiting_endings).map(describe_ending));
     problems.extend(check_unbound(status));
     problems.extend(check_too_large(status));
     if !status.is_on_flink() {
@@ -423,6 +424,17 @@ fn check_dead_letters(status: &Status, clock: &UnixTimeConverter) -> Vec<Problem
         return problems.map(|problem| Problem { link: Some("letters".to_owned()), ..problem }).collect();
     }
     problems.collect()
+}
+
+fn describe_ending(WaitingEnding { address, letter }: &WaitingEnding) -> Problem {
+    let text = format!("{address} has ended, but waits for a continuation that is a dead letter");
+    let advice = "Its windows and `on_forget` run once that has succeeded, so fix the cause and retry it. If you \
+                  drop it instead, they run without it. Later objects of that id do not wait.";
+    let problem = Problem::new(AlarmKind::DeadLetter, text, advice);
+    Problem {
+        link: Some("letters".to_owned()),
+        ..problem.with_command(&format!("fogfun dlq retry {letter}"))
+    }
 }
 
 /// Describes one group of dead letters. `of` is their function, ingress or egress. `kind` is the kind of

@@ -43,8 +43,11 @@ pub struct BoardRoom {
 /// number of the first feature that it lacks, so a variant's number must never change or be used again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFeature {
+    /// Failed continuations that name their object, dead letters for the timers of ended objects, and objects
+    /// that end in place.
+    WholeEndings = 18,
     /// A new feature goes before this variant.
-    End = 18,
+    End = 19,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.

@@ -42,6 +42,8 @@ pub struct Arguments<'a> {
     /// How many of the method's parameters have been read so far, which is the index of the next one.
     filled: usize,
     is_awaited: bool,
+    /// Whether the method has got a `Failed`.
+    pub(crate) has_failed_answer: bool,
 }
 
 pub(crate) enum ArgumentSource<'a> {
@@ -100,7 +102,7 @@ impl<'a> Arguments<'a> {
         source: ArgumentSource<'a>,
         is_awaited: bool,
     ) -> Self {
-        Self { served, method, source, filled: 0, is_awaited }
+        Self { served, method, source, filled: 0, is_awaited, has_failed_answer: false }
     }
 
     pub(crate) fn assigned_field(&self) -> Option<usize> {
@@ -267,7 +269,10 @@ impl<'a> Arguments<'a> {
         };
         let mut answers = std::mem::take(answers).into_iter();
         let error = match A::read(&mut answers, context) {
-            Ok(answer) if answers.len() == 0 => return Ok(answer),
+            Ok(answer) if answers.len() == 0 => {
+                self.has_failed_answer = answer.has_failed();
+                return Ok(answer);
+            }
             Ok(_) => "there are more answers than the method takes".into(),
             Err(error) => error,
         };

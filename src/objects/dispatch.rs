@@ -16,11 +16,12 @@
 //! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
 //! chooses a method.
 
+mod continuations;
+
 use std::fmt::Display;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use fogfun_core::admin::ended;
+use fogfun_core::admin::ended::{self, TimerLetter};
 use fogfun_core::admin::objects::{
     ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
 };
@@ -29,7 +30,7 @@ use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::connector::replies::REFUSED;
 use fogfun_core::function::removals::{Removal, is_last_window};
-use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, rejection, windows_of};
+use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::METHOD;
@@ -50,7 +51,7 @@ use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
 use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, json_of_payload};
 use crate::object::Object;
-use crate::questions::{self, ReplyTo, StoredQuestion};
+use crate::questions::{self, ReplyTo};
 use crate::rejection::{is_rejection, refused_status};
 use crate::served_class::ServedClass;
 
@@ -62,13 +63,15 @@ pub(crate) struct MethodDispatcher {
     snapshot: FieldsSnapshot,
     buffer: Vec<u8>,
     life: Life,
+    /// Whether a timer of this call is probably a last action or a retry. It matters for an ended object.
+    needs_timers: bool,
 }
 
 /// Whether the running call is on the id's present object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Life {
     Present,
-    Ended { may_ask: bool },
+    Ended { may_ask: bool, in_place: bool },
 }
 
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.
@@ -80,13 +83,14 @@ pub(crate) struct MethodCall<'a, 'c> {
     served: &'a ServedClass,
     index: usize,
     life: Life,
+    needs_timers: &'a mut bool,
     snapshot: &'a mut FieldsSnapshot,
     arguments: Arguments<'a>,
     effects: UntypedContext<'a, 'c>,
 }
 
 pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
-    let MethodCall { served, index, life, snapshot, mut arguments, effects } = call;
+    let MethodCall { served, index, life, needs_timers, snapshot, mut arguments, effects } = call;
     let method = &served.class.methods[index];
     let assigned = arguments.assigned_field();
     let access = match method.is_mutating || assigned.is_some() {
@@ -101,6 +105,7 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     }
     let mut cx = Cx::new(effects);
     let called = object.call(index, &mut cx, &mut arguments);
+    *needs_timers |= arguments.has_failed_answer;
     // The empty payload that clears a retained input must not revive an object, or publish a default.
     if arguments.is_empty_text() && !cx.effects.context.has_effects() {
         snapshot.skip_if_unchanged(&mut object);
@@ -131,8 +136,8 @@ fn finish(
         (Err(stop), _) => return Err(stop),
     };
 
-    if life == (Life::Ended { may_ask: false }) && questions::has_asked(context) {
-        return Err(NoResultReason::Fault(FunctionError::terminal(
+    if matches!(life, Life::Ended { may_ask: false, .. }) && questions::has_asked(context) {
+        return Err(NoResultReason::Error(FunctionError::terminal(
             "this object has ended, but asks again and again. Set a field before `forget()`, and let the \
              continuation check it before it asks",
         )));
@@ -219,10 +224,15 @@ impl MethodDispatcher {
             snapshot: FieldsSnapshot::default(),
             buffer: Vec::new(),
             life: Life::Present,
+            needs_timers: false,
         }
     }
 
     fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
+        if self.served.has_endings {
+            endings::check_id_is_free(context, message)?;
+        }
+
         if let Some(headers) = context.headers() {
             if let Some(method) = headers.text(METHOD) {
                 return self.on_record(context, method, message, headers);
@@ -325,7 +335,7 @@ impl MethodDispatcher {
             }
             CONTINUATION_TYPENAME => self.on_continuation(context, message),
             WINDOWS_TYPENAME => self.on_windows(context, message),
-            ended::TYPENAME if caller == context.self_address() => self.on_ended(context, message),
+            ended::TYPENAME if caller == context.self_address() => self.on_ended(context, caller, message),
             _ => match message.get::<OperationResult>() {
                 Ok(result) if result.request.typename == TASK_TYPENAME => {
                     self.close(context, message, |context| questions::on_outcome(context, result))
@@ -333,38 +343,6 @@ impl MethodDispatcher {
                 _ => self.on_other(context, message),
             },
         }
-    }
-
-    /// Lets `take` handle an answer or a timeout on the object that has asked, and runs the continuations of
-    /// the questions that it closes. As messages, they could come behind the end of their object.
-    fn close(
-        &mut self,
-        context: &mut Context<'_>,
-        message: &TypedValue,
-        take: impl FnOnce(&mut Context<'_>) -> Result<Vec<StoredQuestion>, FunctionError>,
-    ) -> HandlerResult {
-        let asker = Entered::for_ticket(context, || questions::listed_name(message))?;
-        let given_up = rejection::split(message);
-        self.on_object(context, asker, |this, context| {
-            for question in take(context)? {
-                let continuation = question.continuation()?;
-                if let Some((reason, _)) = &given_up {
-                    // The node could not remove the reason from the step of an ended object.
-                    let rejected =
-                        rejection::add(&continuation, reason).filter(|_| this.life == Life::Present);
-                    context.send(context.self_address().clone(), rejected.unwrap_or(continuation))?;
-                    continue;
-                }
-
-                let checkpoint = context.checkpoint();
-                let run = AssertUnwindSafe(|| this.on_continuation(context, &continuation));
-                if !catch_unwind(run).is_ok_and(|result| settle(context, result).is_ok()) {
-                    context.restore(checkpoint);
-                    context.send(context.self_address().clone(), continuation)?;
-                }
-            }
-            Ok(())
-        })
     }
 
     /// Runs `call` on an ended object, or else on the present one.
@@ -375,22 +353,38 @@ impl MethodDispatcher {
         call: impl FnOnce(&mut Self, &mut Context<'_>) -> HandlerResult,
     ) -> HandlerResult {
         let Some(ended) = ended else { return call(self, context) };
-        let life = Life::Ended { may_ask: ended.may_ask() };
+        let life = ended.life();
         let mut on_ended = Self { life, ..Self::new(self.served.clone(), self.egresses.clone(), self.run) };
         Ok(ended.run(context, &self.served, |context| {
             let result = call(&mut on_ended, context);
-            settle(context, result)
+            settle(context, result)?;
+            Ok(on_ended.needs_timers)
         })?)
     }
 
-    fn on_ended(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
+    fn on_ended(
+        &mut self,
+        context: &mut Context<'_>,
+        caller: &Address,
+        message: &TypedValue,
+    ) -> HandlerResult {
+        // A node makes this dead letter itself.
+        if let Some((TimerLetter { reason, is_quiet }, _)) = ended::split_letter(message) {
+            return Err(if is_quiet {
+                NoResultReason::Skipped(reason)
+            } else {
+                FunctionError::terminal(reason).into()
+            });
+        }
+
         let Some((ended, guest)) = Entered::for_message(context, &self.served, message)? else {
             return Ok(());
         };
         self.on_object(context, Some(ended), |this, context| match (guest, this.served.last_method()) {
             (Guest::Message(step), _) if is_closed_window(&step) => this.run_window(context, &step),
-            (Guest::Message(step), _) => this.on_continuation(context, &step),
+            (Guest::Message(step), _) => this.on_message(context, caller, &step),
             (Guest::LastMethod, Some(index)) => {
+                this.needs_timers = true;
                 this.call(context, index, message, ArgumentSource::Call(&StoredCall::default(), None), None)
             }
             (Guest::LastMethod | Guest::Nothing, _) => Ok(()),
@@ -505,38 +499,6 @@ impl MethodDispatcher {
         }
     }
 
-    /// Runs the `#[then]` method of an answered question. The asking method's effects are already committed,
-    /// and only this method can clean up after it. So this method's effects are kept even if it fails, unless
-    /// it becomes a dead letter. A waiting object is told of a failure, never of a rejection, which would
-    /// mean that nothing has happened.
-    fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
-        let mut question: StoredQuestion = parse(message)?;
-        if let Some(ticket) = question.ticket.take() {
-            return self.close(context, message, |context| {
-                questions::on_carried_timeout(context, &ticket, question)
-            });
-        }
-        if let Some((reason, _)) = rejection::split(message) {
-            return Err(FunctionError::terminal(reason).into());
-        }
-
-        let StoredQuestion { then, answers, reply, .. } = question;
-        let source = ArgumentSource::Call(&then, Some(answers.into_iter().flatten().collect()));
-        match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
-            (Err(NoResultReason::Error(error)), None) if is_rejection(&error) => {
-                Err(NoResultReason::Skipped(format!("rejected, but no caller is waiting: {error}")))
-            }
-            (Err(NoResultReason::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
-                Ok(reply.send_refusal(context, REFUSED, &error.to_string())?)
-            }
-            // An HTTP client is not told the reason, so that needs a dead letter.
-            (Err(NoResultReason::Error(error)), Some(reply)) if error.is_terminal() && !reply.is_client() => {
-                Ok(reply.send_failure(context, &error.to_string(), false)?)
-            }
-            (other, _) => other,
-        }
-    }
-
     fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         if let Some(removal) = Removal::from_message(message) {
             if removal.is_decided {
@@ -593,7 +555,7 @@ impl MethodDispatcher {
         source: ArgumentSource<'_>,
         reply: Option<ReplyTo>,
     ) -> HandlerResult {
-        let Self { served, egresses, run, snapshot, buffer, life } = self;
+        let Self { served, egresses, run, snapshot, buffer, life, needs_timers } = self;
         let method = &served.class.methods[index];
         if let ArgumentSource::Call(call, answers) = &source
             && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
@@ -605,7 +567,7 @@ impl MethodDispatcher {
         let arguments = Arguments::new(served, method, source, reply.is_some());
         let effects =
             UntypedContext { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
-        run(MethodCall { served, index, life: *life, snapshot, arguments, effects })
+        run(MethodCall { served, index, life: *life, needs_timers, snapshot, arguments, effects })
     }
 
     fn position(&self, is_it: impl Fn(&Method) -> bool) -> Option<usize> {

@@ -4,18 +4,24 @@
 //! forget() ─► open questions ─► the shortest windows ─► their questions ─► … ─► `on_forget` ─► gone
 //! ```
 //! Each closed window is a step, which travels as a message with a copy of the fields. A marker behind it
-//! begins the next step, so a dead letter holds nothing up. docs/internals/protocols/endings.md has the
-//! schedules.
+//! begins the next step, so its dead letter holds nothing up. An object that is too large for `_ended` ends
+//! in place, and frees the id last. docs/internals/protocols/endings.md has the schedules.
 
 mod entered;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use fogfun_core::admin::ended::{self, Ended, MarkerPlace, Role, time_of};
 use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
 use fogfun_core::admin::questions::CONTINUATION_TYPENAME;
 use fogfun_core::admin::windows::is_closed_window;
 use fogfun_core::function::effects::StateValue;
+use fogfun_core::function::owner::Owner;
+use fogfun_core::function::rejection;
 use fogfun_core::function::removals::{last_messages, removal_delay};
 use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::support::DataFeature;
 use fogfun_core::{Context, FunctionError, TypedValue};
 use smol_str::SmolStr;
 
@@ -24,7 +30,7 @@ use crate::Result;
 use crate::call::{CallMessage, StoredCall};
 use crate::class::Method;
 use crate::encoding::json_value;
-use crate::questions::{QUESTIONS_STATE, open_tickets};
+use crate::questions::{Awaited, QUESTIONS_STATE, open_tickets};
 use crate::served_class::{PlainOutputs, ServedClass};
 
 const STATE: SmolStr = SmolStr::new_static(ended::STATE);
@@ -34,6 +40,8 @@ const ASKS: usize = 100;
 const ASKS_PER_MESSAGE: usize = 10;
 /// The room that `_ended` keeps for its note, and for the role of a message.
 const SPARE_BYTES: usize = 200;
+/// What an object's line of JSON needs beside the list of its values.
+const HEAD_BYTES: usize = 150;
 
 /// Lets the object's own timer for `forget` wait for the windows that an outage delays, since the object can
 /// still cancel it. Returns whether it waits.
@@ -80,11 +88,28 @@ pub(crate) fn has_more_to_do(context: &mut Context<'_>, served: &ServedClass) ->
     Ok(has_windows || has_questions || served.last_method().is_some())
 }
 
+/// Keeps a message from joining an object that ends in place. It can come only while that has asked.
+pub(crate) fn check_id_is_free(context: &mut Context<'_>, message: &TypedValue) -> Result {
+    if context.stored(&STATE, |stored| ended::has_one_in_place(&stored.value))? != Some(true) {
+        return Ok(());
+    }
+
+    let finds_its_object = [ended::TYPENAME, CONTINUATION_TYPENAME].contains(&message.typename.as_str());
+    if finds_its_object || rejection::may_close_question(message) {
+        return Ok(());
+    }
+    Err(FunctionError::terminal(
+        "the previous object of this id is too large to make room, and still waits for an answer. Retry this dead \
+         letter when that has come. To avoid this, empty large fields before `forget()`",
+    ))
+}
+
 /// Ends a call that has asked for the end of its object.
 pub(crate) fn end(context: &mut Context<'_>, served: &ServedClass) -> Result {
     let others = stored_objects(context)?;
     let mut objects = None;
     let mut plain = PlainOutputs::Clear;
+    let mut staying = BTreeMap::new();
     if has_more_to_do(context, served)? {
         let mut ended = new_object(context, served, &others)?;
         // A repeated end must not clear what the `on_forget` of the first one has published.
@@ -95,34 +120,54 @@ pub(crate) fn end(context: &mut Context<'_>, served: &ServedClass) -> Result {
         let has_windows = served.windows_by_size().iter().any(|name| ended.states.contains_key(*name));
         let follows = (has_windows && !context.is_on_node()).then_some(MarkerPlace::Windows);
         objects = Some(advance(context, served, &mut ended, [&others, &[]], follows, false)?);
+        if ended.in_place {
+            staying = ended.states;
+        }
     }
 
     let objects = objects.as_ref().unwrap_or(&others);
     served.free_id(context, if objects.is_empty() { FORGET_TOKEN } else { END_TOKEN }, plain)?;
+    // The node deletes each state that this call does not write.
+    for (name, value) in staying {
+        context.store(&name, Some(value))?;
+    }
     if *objects == others { Ok(()) } else { store_objects(context, objects) }
 }
 
 fn new_object(context: &mut Context<'_>, served: &ServedClass, others: &[u8]) -> Result<Ended> {
-    let mut ended = Ended { waiting: context.take_messages(is_own_step), ..Ended::default() };
-    for name in served.states() {
-        let value = context.stored(&name, value_of)?;
-        ended.states.extend(value.map(|value| (name, value)));
-    }
+    let waiting = context.take_messages(is_own_step);
+    let mut ended = Ended { waiting, states: states_of(context, served)?, ..Ended::default() };
 
-    let checksum = crc32c::crc32c_append(crc32c::crc32c(others), &ended.encode());
+    let content = ended.encode();
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(others), &content);
+    ended.in_place =
+        context.node_has(DataFeature::WholeEndings) && !fits(context, content.len() + HEAD_BYTES);
     ended.name = format!("{:x}-{checksum:x}", context.now().timestamp().as_microsecond());
     ended.calls_last = served.last_method().is_some() && !ended.states.is_empty();
     ended.asks_left = ASKS + ASKS_PER_MESSAGE * open_tickets(ended.questions())?.1;
     Ok(ended)
 }
 
+fn states_of(context: &mut Context<'_>, served: &ServedClass) -> Result<BTreeMap<SmolStr, TypedValue>> {
+    let mut states = BTreeMap::new();
+    for name in served.states() {
+        let value = context.stored(&name, value_of)?;
+        states.extend(value.map(|value| (name, value)));
+    }
+    Ok(states)
+}
+
+fn fits(context: &Context<'_>, bytes: usize) -> bool {
+    bytes + SPARE_BYTES <= context.value_bytes_max()
+}
+
 fn value_of(stored: &StateValue) -> TypedValue {
     TypedValue::new(stored.typename.clone(), stored.value.clone())
 }
 
-/// Whether a message must run on the object that has sent it.
+/// Whether a message must run on the object that has sent it, but does not name it.
 fn is_own_step(message: &TypedValue) -> bool {
-    is_closed_window(message) || message.typename == CONTINUATION_TYPENAME
+    is_closed_window(message) || message.typename == CONTINUATION_TYPENAME && Owner::read(message).is_none()
 }
 
 /// Begins the object's next step, if it can. Returns the new content of `_ended`.
@@ -136,10 +181,11 @@ fn advance(
 ) -> Result<Vec<u8>> {
     let by_size = served.windows_by_size();
     let is_idle = ended.awaits.is_none() && follows.is_none();
-    let has_nothing = |ended: &Ended| is_idle && ended.waiting.is_empty() && ended.questions().is_empty();
+    let may_go_on = is_idle && !awaits_answers(ended)?;
 
     // Each `Windows` gets one turn, so a method that adds to its own windows cannot hold the ending up.
-    while has_nothing(ended)
+    while may_go_on
+        && ended.waiting.is_empty()
         && let Some(name) = by_size.get(ended.turn)
     {
         ended.turn += 1;
@@ -147,32 +193,77 @@ fn advance(
         ended.asks_left = ended.asks_left.max(ASKS + ASKS_PER_MESSAGE * ended.waiting.len());
     }
 
-    if has_nothing(ended) {
+    let has_last_step = ended.in_place && ended.calls_last;
+    if may_go_on && ended.waiting.is_empty() && !has_last_step {
         if ended.calls_last {
             ended.asks_left = ASKS;
             send(context, ended)?;
         }
+        ended.states.clear();
         return Ok([before, after].concat());
     }
 
-    if before.len() + ended.encode().len() + after.len() + SPARE_BYTES > context.value_bytes_max() {
-        return send_away(context, ended, &[before, after].concat(), has_come_back);
+    let bytes = ended.encode().len();
+    let mut others = [Cow::Borrowed(before), Cow::Borrowed(after)];
+    if !fits(context, before.len() + bytes + after.len()) {
+        let mut rest = [before, after].concat();
+        if !has_come_back {
+            rest = make_room(context, rest, bytes)?;
+        }
+        if !fits(context, rest.len() + bytes) {
+            return send_away(context, ended, &rest, has_come_back);
+        }
+        others = [rest.into(), Cow::default()];
     }
 
     if is_idle && !ended.waiting.is_empty() {
-        let mut states = ended.states.clone();
-        states.retain(|name, _| served.fields.iter().any(|field| field.state == *name));
-        let waiting = vec![ended.waiting.remove(0)];
-        let name = ended.name.clone();
-        send(
-            context,
-            &Ended { name, states, waiting, asks_left: ASKS, role: Some(Role::Step), ..Ended::default() },
-        )?;
+        let first = ended.waiting.remove(0);
+        send(context, &step(served, ended, vec![first]))?;
+        send_marker(context, ended, MarkerPlace::Step)?;
+    } else if may_go_on {
+        // The object ends in place, so `on_forget` is a step too.
+        ended.calls_last = false;
+        ended.asks_left = ASKS;
+        send(context, &step(served, ended, Vec::new()))?;
         send_marker(context, ended, MarkerPlace::Step)?;
     } else if let Some(place) = follows {
         send_marker(context, ended, place)?;
     }
-    Ok([before, &ended.encode(), after].concat())
+    Ok([&others[0][..], &ended.encode(), &others[1]].concat())
+}
+
+/// An object in place waits for no dead letter, because it keeps its id meanwhile.
+fn awaits_answers(ended: &Ended) -> Result<bool> {
+    let awaited = Awaited::read(ended.questions())?;
+    Ok(awaited.answers || awaited.failed_continuations && !ended.in_place)
+}
+
+fn step(served: &ServedClass, ended: &Ended, waiting: Vec<TypedValue>) -> Ended {
+    let mut states = ended.states.clone();
+    states.retain(|name, _| served.fields.iter().any(|field| field.state == *name));
+    let Ended { name, in_place, .. } = ended;
+    let role = Some(Role::Step);
+    Ended {
+        name: name.clone(),
+        states,
+        waiting,
+        asks_left: ASKS,
+        role,
+        in_place: *in_place,
+        ..Ended::default()
+    }
+}
+
+/// Sends away the oldest objects that wait for a dead letter, until this many more bytes fit.
+fn make_room(context: &mut Context<'_>, mut others: Vec<u8>, bytes: usize) -> Result<Vec<u8>> {
+    let is_held = |ended: &Ended| Awaited::read(ended.questions()).is_ok_and(|it| it.failed_continuations);
+    while fits(context, bytes)
+        && !fits(context, others.len() + bytes)
+        && let Some(mut held) = Entered::find(&others, is_held)
+    {
+        others = leave_as_message(context, &mut held.ended, &[held.before, held.after].concat())?;
+    }
+    Ok(others)
 }
 
 /// Lets an object for which `_ended` has no room become a dead letter.
@@ -182,12 +273,16 @@ fn send_away(
     others: &[u8],
     has_come_back: bool,
 ) -> Result<Vec<u8>> {
-    if has_come_back {
+    if has_come_back || ended.in_place {
         return Err(FunctionError::terminal(
             "too many ended objects of this id wait at once. Retry this dead letter when they have finished, and \
              give each session its own id",
         ));
     }
+    leave_as_message(context, ended, others)
+}
+
+fn leave_as_message(context: &mut Context<'_>, ended: &mut Ended, others: &[u8]) -> Result<Vec<u8>> {
     ended.awaits = None;
     send(context, ended)?;
     with_note(others, 1, ended)
@@ -195,7 +290,7 @@ fn send_away(
 
 /// Counts an object with open questions that leaves `_ended` or comes back. The note stands first.
 fn with_note(objects: &[u8], change: isize, ended: &Ended) -> Result<Vec<u8>> {
-    if ended.questions().is_empty() {
+    if !awaits_answers(ended)? {
         return Ok(objects.to_vec());
     }
 

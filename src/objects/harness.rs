@@ -20,9 +20,10 @@ use fogfun_core::connector::replies::{REFUSED, read_refusal};
 use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemoryState};
-use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
+use fogfun_core::function::{CallClock, InvocationNote, OperationOutcome, OperationResult};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{EgressRecord, Message};
 use fogfun_core::value::question::{Question, RawAnswer, is_refusal_status};
@@ -341,7 +342,11 @@ impl Harness {
         );
 
         if let Some(function) = self.functions.get_mut(function_type) {
-            function.invoke(&mut context.with_clock(clock).on_node(), argument)?;
+            let mut context = context.with_clock(clock).on_node(DataFeatures::ALL);
+            function.invoke(&mut context, argument)?;
+            if let Some(InvocationNote::Skipped(reason)) = context.take_remark() {
+                self.effects.skipped.push(reason);
+            }
         }
         state.apply_removal(&effects);
         state.apply(&effects.mutations);

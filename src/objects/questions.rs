@@ -21,6 +21,7 @@ mod answers;
 mod asking;
 mod carried;
 mod open_questions;
+mod owners;
 mod tasks;
 mod types;
 
@@ -28,6 +29,7 @@ pub(crate) use answers::{listed_name, on_answer, on_carried_timeout, on_outcome,
 pub(crate) use asking::{Question, ask, has_asked, is_timeout};
 pub(crate) use carried::open_tickets;
 pub(crate) use open_questions::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
+pub(crate) use owners::{Awaited, count_failed, uncount_failed};
 pub(crate) use tasks::{TASKS_STATE, TaskCall};
 pub use types::{Answer, Ask};
 pub(crate) use types::{Answers, Part};

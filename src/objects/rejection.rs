@@ -10,9 +10,8 @@ use crate::Result;
 /// Refuses a message, and undoes what its method has done. An object or HTTP client that waits for the answer
 /// gets the reason, and `status` raises no alarm. Any other message becomes a dead letter at once.
 ///
-/// **In a `#[then]` method, `reject` undoes nothing.** Its changes and messages take effect, and it makes no
-/// dead letter, because it must be able to clean up after the method that has asked. So check before you
-/// change a field, and take back by hand what must not stay.
+/// A `#[then]` method that must clean up after the method that has asked uses [`refuse`]. If it rejects after
+/// a change or a message, that also becomes a dead letter.
 ///
 /// ```no_run,standalone_crate
 /// # extern crate self as fogfun;
@@ -37,9 +36,9 @@ use crate::Result;
 /// #[then]
 /// fn paid_out(&mut self, receipt: Answer<u64>, cents: i64) -> Result {
 ///     if receipt.is_err_and(|failed| failed.is_rejected) {
-///         // Here `reject` undoes nothing, so this refund is stored.
+///         // `refuse` keeps this refund.
 ///         self.balance += cents;
-///         return reject("the bank has refused");
+///         return refuse(402, "the bank has refused");
 ///     }
 ///     Ok(())
 /// }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fogfun_core::admin::ended;
-use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::{Context, TypeName};
 use serde_json::Value;
@@ -27,6 +27,8 @@ pub(crate) struct ServedClass {
     pub(crate) make: fn() -> Box<dyn State>,
     /// The structs that the shapes name. `App` sets them once it has traced all its classes.
     pub(crate) structs: Arc<Structs>,
+    /// Whether a method can run on an object that has ended.
+    pub(crate) has_endings: bool,
 }
 
 /// What a removal does with the retained topics that show neither a field nor an entity.
@@ -43,7 +45,11 @@ impl ServedClass {
         make: fn() -> Box<dyn State>,
         tracer: &mut ShapeTracer,
     ) -> Self {
-        let mut served = Self { class, fields: Vec::new(), make, structs: Arc::default() };
+        let is_continuation =
+            |method: &Method| method.parameters.iter().any(|it| matches!(it.role, Role::Answer));
+        let has_endings =
+            class.methods.iter().any(|it| it.is_last() || it.windows().is_some() || is_continuation(it));
+        let mut served = Self { class, fields: Vec::new(), make, structs: Arc::default(), has_endings };
         let mut object = make();
         for (index, field) in fields.into_iter().enumerate() {
             served.add_field(field, object.slot(index), tracer);
@@ -184,12 +190,11 @@ impl ServedClass {
         Ok(false)
     }
 
-    /// Removes the object and the ended objects of its id at once, and reports nothing.
+    /// Removes the object at once, and reports nothing. The ended objects of its id are earlier sessions,
+    /// which finish by themselves.
     pub(crate) fn forget(&self, context: &mut Context<'_>) -> Result {
-        if context.stored(&SmolStr::new_static(ended::STATE), |_| ())?.is_some() {
-            context.store(&SmolStr::new_static(ended::STATE), None)?;
-        }
-        self.free_id(context, FORGET_TOKEN, PlainOutputs::Clear)
+        let has_ended_objects = context.stored(&SmolStr::new_static(ended::STATE), |_| ())?.is_some();
+        self.free_id(context, if has_ended_objects { END_TOKEN } else { FORGET_TOKEN }, PlainOutputs::Clear)
     }
 
     /// Deletes the object's states, topics and timers. docs/internals/protocols/objects.md has the steps.

@@ -175,6 +175,10 @@ impl Route {
                 id: (*id).to_owned(),
                 call: call(body)?,
             },
+            ("DELETE", ["corrections", namespace, name, id]) => Self::Admin(AdminRequest::CorrectionCancel {
+                function_type: format!("{namespace}/{name}"),
+                id: (*id).to_owned(),
+            }),
             ("POST", ["records"]) => Self::Admin(record(body)?),
             ("POST", ["timers", "cancel"]) => Self::Admin(timer_cancellation(body)?),
             ("GET", ["dead-letters"]) => Self::DeadLetters,

@@ -15,6 +15,7 @@ use fogfun_core::admin::{
     WorkerStatus,
 };
 use fogfun_core::function::effects::{Change, Mutation};
+use fogfun_core::function::owner::Owner;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
@@ -28,6 +29,7 @@ use letters::DeadLetterView;
 
 use super::channels::credit_of;
 use super::delayed::TimerKey;
+use super::failed_continuations::release_for;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::AddressedEnvelope;
 use super::io::ShellRequest;
@@ -147,6 +149,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 let sender = parse_address(&function_type, &id)?;
                 Ok(AdminReply::Done { count: self.cancel_timer(now, &sender, &key)?.into() })
             }
+            AdminRequest::CorrectionCancel { function_type, id } => Ok(AdminReply::Done {
+                count: self.cancel_corrections(now, &parse_address(&function_type, &id)?),
+            }),
             AdminRequest::Binds { function_type } => {
                 let is_bound = self.config.index.0 == 0 && self.config.application.binds(&function_type);
                 Ok(AdminReply::Done { count: is_bound.into() })
@@ -307,6 +312,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             too_large: self.too_large.status(&self.instances),
             dead_letters: self.dead_letters.count(),
             dead_letter_piles: self.dead_letters.status(&self.storage),
+            waiting_endings: self.waiting_endings(now),
             addresses_retrying: retrying,
             calls_out: (self.remote.calls().in_flight() + self.offload.calls().in_flight()) as u64,
             addresses_held: (self.remote.held() + self.offload.held()) as u64,
@@ -482,9 +488,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<AdminReply, TaskError> {
         let mut count = 0;
         let mut unread = None;
+        let mut releases = Vec::new();
         for (index, _) in self.instances.mailboxes(function_type, id)? {
             while count == 0 || !self.epochs.is_full() {
-                match self.drop_first(now, index) {
+                match self.drop_first(now, index, &mut releases) {
                     Ok(Some(dropped)) => count += dropped,
                     Ok(None) => break,
                     Err(error) => {
@@ -494,6 +501,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 }
             }
         }
+        for release in releases {
+            self.release_owner(now, release);
+        }
+
         if count > 0 {
             let what = format!("the operator dropped {}", wording::count(count, "message"));
             self.outputs.event(AlarmKind::MessagesDropped, EventText::about(function_type, &what));
@@ -504,8 +515,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// Drops the first message in an address's mailbox, if there is one. Returns how many waiting messages
-    /// that was: 0 for a cancelled one.
-    fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<Option<u64>, BaseError> {
+    /// that was: 0 for a cancelled one. A failed continuation leaves a message for its object in `releases`,
+    /// which the next drop passes on without counting it.
+    fn drop_first(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        releases: &mut Vec<AddressedEnvelope>,
+    ) -> Result<Option<u64>, BaseError> {
         let group = self.instances.at(index).group;
         if !self.storage.check_sound(group) {
             return Ok(None);
@@ -515,7 +532,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return Ok(None);
         }
         mailbox.end_overtaking();
-        let was_waiting = mailbox.first_arrival().is_some_and(|arrival| !mailbox.is_cancelled(arrival));
+        let mut was_waiting = mailbox.first_arrival().is_some_and(|arrival| !mailbox.is_cancelled(arrival));
 
         self.remote.drop_batch(index, &mut self.instances);
         self.offload.discard_response(index);
@@ -524,6 +541,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(dropped) = self.instances.at(index).mailbox.pop().filter(|_| was_waiting) {
             let address = self.instances.at(index).address.clone();
             self.reply_with_failure(now, &address, &dropped.envelope);
+            if let Some(owner) = Owner::read(&dropped.envelope.value) {
+                was_waiting = !owner.is_dropped;
+                releases.push(release_for(address, owner));
+            }
         }
         let instance = self.instances.at(index);
         if instance.status() == SchedulingState::Unbound && instance.mailbox.is_empty() {

@@ -8,6 +8,7 @@ use fogfun_core::admin::failure::Failure;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{Context, FunctionError};
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::support::DataFeatures;
 
 use super::delayed::Timers;
 use super::functions::FunctionTable;
@@ -32,6 +33,8 @@ pub(super) struct CallContext<'a, B> {
     pub(super) journal: &'a mut JournalBuffer,
     pub(super) monitor: &'a dyn InvocationMonitor,
     pub(super) outputs: &'a mut OutputQueue,
+    /// The features that all members of the cluster support.
+    pub(super) features: DataFeatures,
 }
 
 /// What the worker must do with an address after the code for remote calls or helper processes has handled

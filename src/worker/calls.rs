@@ -210,6 +210,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
     ) -> (CallContext<'_, B>, &mut RemoteCalls, &mut OffloadedCalls) {
+        let features = self.connectors.features();
         let Self {
             config, account, instances, storage, timers, functions, journal, monitor, outputs, ..
         } = self;
@@ -225,6 +226,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             journal,
             monitor,
             outputs,
+            features,
         };
         (context, &mut self.remote, &mut self.offload)
     }

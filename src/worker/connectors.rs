@@ -468,6 +468,10 @@ impl Connectors {
         self.next_read = Some(self.next_read.map_or(at, |other| other.min(at)));
     }
 
+    pub(super) fn features(&self) -> DataFeatures {
+        self.features
+    }
+
     /// Sets the features that all members support. A connector may have been waiting for one of them.
     pub(super) fn set_features(&mut self, features: DataFeatures) {
         if features != self.features {

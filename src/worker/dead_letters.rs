@@ -38,6 +38,8 @@ use index::{IndexedLetter, LetterIndex, LetterPlace, scan_unchecked};
 
 use super::damage::damaged;
 use super::epochs::EpochTracker;
+use super::failed_continuations::release_for_letter;
+use super::io::AddressedEnvelope;
 use super::outputs::OutputQueue;
 use super::storage::Storage;
 use super::{CONNECTOR_TYPE, WorkerConfig};
@@ -54,6 +56,8 @@ pub(crate) struct DeadLetters {
     bounds: LetterBounds,
     groups: BTreeMap<LetterGroupKey, LetterGroup>,
     index: LetterIndex,
+    /// The messages that tell objects which of their continuations a bound has just dropped.
+    releases: Vec<AddressedEnvelope>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,6 +81,7 @@ impl DeadLetters {
             bounds: LetterBounds::new(limits),
             groups: BTreeMap::new(),
             index: LetterIndex::default(),
+            releases: Vec::new(),
         }
     }
 
@@ -206,6 +211,11 @@ impl DeadLetters {
         self.drop_surplus(&name, writer, outputs);
     }
 
+    /// Returns a message that the worker must deliver in the working epoch, after it has added a letter.
+    pub(crate) fn poll_release(&mut self) -> Option<AddressedEnvelope> {
+        self.releases.pop()
+    }
+
     /// Deletes a dead letter that the operator has retried or dropped.
     pub(crate) fn remove(
         &mut self,
@@ -229,10 +239,12 @@ impl DeadLetters {
         storage: &mut Storage<impl BaseRead>,
         epochs: &mut EpochTracker,
     ) -> Result<Option<usize>, BaseError> {
-        let first = ["", DeadLetterKind::Skipped.as_str()].into_iter().find_map(|kind| {
-            let name = LetterGroupKey::new(from.as_str(), "", kind);
-            self.nth_oldest(&name, 0, storage).map(|letter| (name, letter))
-        });
+        let first = ["", DeadLetterKind::Skipped.as_str(), DeadLetterKind::EndedTimer.as_str()]
+            .into_iter()
+            .find_map(|kind| {
+                let name = LetterGroupKey::new(from.as_str(), "", kind);
+                self.nth_oldest(&name, 0, storage).map(|letter| (name, letter))
+            });
         let Some((name, letter)) = first else { return Ok(None) };
         let Some(value) = storage.read(&letter.key)? else {
             // Damage has destroyed the letter, and left its entry in the index.
@@ -415,6 +427,12 @@ impl DeadLetters {
             let Some(letter) = self.nth_oldest(&name, self.bounds.protected(), writer.storage) else {
                 return;
             };
+            if name.kind.is_empty()
+                && let Ok(Some(value)) = writer.storage.read(&letter.key)
+                && let Some(dead) = decode_dead_letter(&value)
+            {
+                self.releases.extend(release_for_letter(&letter.key, &dead));
+            }
             writer.write(letter.key.clone(), None);
             self.unindex(&name, &letter, writer);
 

@@ -1,16 +1,26 @@
-//! Lets an object close a question whose continuation has failed in a way that the object cannot catch.
+//! The worker's part in continuations that fail.
 //!
 //! A continuation runs in the call that takes its answer. If that call ends its process, hangs or exceeds a
 //! limit, the answer must not become the dead letter: the question would stay open, and time out. So the
 //! object gets the answer once more, with [the reason](rejection).
+//!
+//! The ending of an object may wait for a failed continuation. So its [`Owner`] hears if that is dropped.
 
 use embassy_time::Instant;
+use fogfun_core::admin::questions::has_name;
+use fogfun_core::admin::{WaitingEnding, ended};
+use fogfun_core::function::owner::Owner;
 use fogfun_core::function::rejection;
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::key::{CONNECTOR_TYPE, Key, address_of};
+use fogfun_core::state::value::{DeadLetter, Envelope, decode_dead_letter};
+use fogfun_core::value::Address;
 
 use super::admin::StateSearch;
+use super::channels::credit_of;
 use super::instances::{Instance, InstanceIndex};
 use super::invocation::envelope_hash;
+use super::io::AddressedEnvelope;
 use super::removal::is_state_with_questions;
 use super::{InvocationMonitor, Worker};
 
@@ -42,4 +52,55 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.instances.at(at).mailbox.replace_first(rejected);
         true
     }
+
+    /// Tells an object that its continuation was dropped.
+    pub(super) fn release_owner(&mut self, now: Instant, release: AddressedEnvelope) {
+        self.epochs.add_dirty(credit_of(&release) as usize);
+        self.deliver(now, release.target.key_group(), release);
+    }
+
+    /// Tells their objects about the continuations that a new dead letter has displaced.
+    pub(super) fn release_displaced(&mut self, now: Instant) {
+        while let Some(release) = self.dead_letters.poll_release() {
+            self.release_owner(now, release);
+        }
+    }
+
+    /// Finds the ended objects that wait for one of the newest dead letters.
+    pub(super) fn waiting_endings(&self, now: Instant) -> Vec<WaitingEnding> {
+        let waiting_for = |key: Vec<u8>| {
+            let address = address_of_letter(&key)?;
+            let dead = decode_dead_letter(&self.storage.read(&key).ok()??)?;
+            let owner = Owner::read(&dead.letter.value).filter(|owner| owner.holds && !owner.is_dropped)?;
+
+            let states = StateSearch::new(now, &self.storage, &self.instances);
+            let objects = states.content(&address, ended::STATE).ok()?;
+            let is_ended = ended::objects(&objects).any(|object| has_name(object.questions(), &owner.name));
+            is_ended.then(|| WaitingEnding { address: address.to_string(), letter: hex::encode(key) })
+        };
+
+        let keys = self.dead_letters.newest_keys(LETTERS_SEARCHED, &self.storage);
+        keys.into_iter().filter_map(waiting_for).take(ENDINGS_NAMED).collect()
+    }
 }
+
+/// Returns the message for the object of a dead letter that is dropped, if that object counts the letter.
+pub(super) fn release_for_letter(key: &[u8], dead: &DeadLetter) -> Option<AddressedEnvelope> {
+    let owner = Owner::read(&dead.letter.value).filter(|owner| !owner.is_dropped)?;
+    Some(release_for(address_of_letter(key)?, owner))
+}
+
+pub(super) fn release_for(target: Address, owner: Owner) -> AddressedEnvelope {
+    let envelope = Envelope::new(Some(target.clone()), owner.into_release(), None);
+    AddressedEnvelope { target, envelope }
+}
+
+/// Returns `None` for the dead letter of an ingress or egress.
+fn address_of_letter(key: &[u8]) -> Option<Address> {
+    let Key::DeadLetter { id, function_type, .. } = Key::decode(key)? else { return None };
+    address_of(function_type, id).filter(|address| *address.function_type() != CONNECTOR_TYPE)
+}
+
+/// How many dead letters of each group `status` reads. Behind more than these, the operator has enough to do.
+const LETTERS_SEARCHED: usize = 20;
+const ENDINGS_NAMED: usize = 3;

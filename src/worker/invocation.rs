@@ -10,6 +10,7 @@ use fogfun_core::function::effects::Effects;
 use fogfun_core::function::{CallClock, Context, FunctionError, InvocationNote, StatefulFunction};
 use fogfun_core::remote::extension::{SkipReason, UndecodedAnswer};
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::Address;
 use fogfun_core::value::message::QUEUED;
 use fogfun_core::value::question::ANSWER_TYPENAME;
@@ -30,6 +31,7 @@ pub(super) struct Invocation<'a> {
     message_hash: u64,
     function: FunctionIndex,
     is_timed: bool,
+    features: DataFeatures,
 }
 
 pub(super) enum FunctionExit {
@@ -53,9 +55,10 @@ impl<'a> Invocation<'a> {
         envelope: &'a Envelope,
         function: FunctionIndex,
         is_timed: bool,
+        features: DataFeatures,
     ) -> Self {
         let message_hash = envelope_hash(envelope);
-        Self { now, address, address_hash, envelope, message_hash, function, is_timed }
+        Self { now, address, address_hash, envelope, message_hash, function, is_timed, features }
     }
 
     /// Whether this message has crashed the process too often.
@@ -99,7 +102,7 @@ impl<'a> Invocation<'a> {
         let context =
             Context::new(address, caller, headers, now.as_millis(), effects, &mut view, application);
         let context = context.with_clock(clock).with_sizes(config.limits.sizes);
-        let mut context = context.on_node();
+        let mut context = context.on_node(self.features);
 
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, &envelope.value)));
         let completion = match result {

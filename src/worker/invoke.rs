@@ -5,7 +5,7 @@
 //! memory account are discarded, and the address waits.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::ended::overtakes;
+use fogfun_core::admin::ended::{TimerLetter, overtakes, split_letter};
 use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
@@ -148,7 +148,8 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 
-        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed);
+        let features = self.connectors.features();
+        let invocation = Invocation::new(now, address, *hash, envelope, function_index, is_timed, features);
         if invocation.is_poisoned(&config.suspects) {
             return InvocationOutcome::Poisoned;
         }
@@ -285,6 +286,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             && !self.instances.at(index).mailbox.is_empty();
         for message in effects.messages.drain(..) {
             let message = AddressedEnvelope::caused_by(message, self.journal.causes.take_of_message());
+            if let Some(timer) = split_letter(&message.envelope.value) {
+                self.keep_timer(now, message, timer);
+                continue;
+            }
+
             let SendOutcome { is_here, to } = self.forward(now, group, message);
             sent_here += u64::from(is_here);
             if let (Some(from), Some(to)) = (function, to) {
@@ -593,6 +599,26 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let dead =
             DeadLetter { letter, reason, kind: kind.as_str().into(), attempts, at_ms: now.as_millis() };
         self.dead_letters.add(target, &dead, &mut self.storage, &mut self.epochs, &mut self.outputs);
+        self.release_displaced(now);
+    }
+
+    /// Makes a dead letter of the message that stands for a timer of an ended object.
+    #[cold]
+    fn keep_timer(
+        &mut self,
+        now: Instant,
+        mut message: AddressedEnvelope,
+        (letter, step): (TimerLetter, TypedValue),
+    ) {
+        let kind = if letter.is_quiet { DeadLetterKind::EndedTimer } else { DeadLetterKind::Failed };
+        message.envelope.value = step;
+        self.dead_letter(
+            now,
+            &message.target,
+            message.envelope,
+            DeadLetterReason::new(kind, letter.reason),
+            0,
+        );
     }
 }
 

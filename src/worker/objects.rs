@@ -2,8 +2,10 @@
 //!
 //! Invariants:
 //! - The reply to the operator waits for the commit of what the objects have done.
-//! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So the
-//!   operator can edit the states directly, and no late call undoes that.
+//! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So no late
+//!   call has an effect, and the operator can delete the states directly.
+//! - A correction that has waited 5 s is withdrawn, and sent again to pass the waiting messages. It does not
+//!   pass them at once, because an older command among them would overwrite it.
 //! - A call whose method has run is never reported as unanswered, however late its reply is. Nor is one
 //!   that a program or a helper is running.
 //! - A failed built-in message does not become a dead letter while its operator still waits for the answer.
@@ -13,7 +15,9 @@
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
 use fogfun_core::admin::failure::Failure;
-use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{
+    OPERATOR_HEADER, OVERTAKING_BEGINNING, ObjectAnswer, ObjectAsk, ObjectRequest,
+};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
@@ -36,6 +40,9 @@ struct PendingObjectRequest {
     deadline: Instant,
     /// Whether the operator calls a method, rather than only correcting or removing objects.
     is_call: bool,
+    /// A correction, until it has been sent again to pass the waiting messages.
+    correction: Option<ObjectAsk>,
+    is_correction: bool,
     /// The messages that have no final answer yet.
     messages: Vec<UnansweredMessage>,
     answers: Vec<ObjectAnswer>,
@@ -109,8 +116,19 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) {
         let is_call = asks.iter().any(|ask| matches!(ask.request, ObjectRequest::Call(_)));
         let deadline = now + if is_call { CALL_TIME_MAX } else { ANSWER_TIME_MAX };
-        let mut request =
-            PendingObjectRequest { number, deadline, is_call, messages: Vec::new(), answers: Vec::new() };
+        let correction = match asks {
+            [ask @ ObjectAsk { request: ObjectRequest::Correct { .. }, .. }] => Some(ask.clone()),
+            _ => None,
+        };
+        let mut request = PendingObjectRequest {
+            number,
+            deadline,
+            is_call,
+            is_correction: correction.is_some(),
+            correction,
+            messages: Vec::new(),
+            answers: Vec::new(),
+        };
         for ask in asks {
             if self.config.placement.owner_of(&ask.id) != self.config.index {
                 continue;
@@ -118,10 +136,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             let id = ask.id.clone();
             if let Some(why) = self.why_not_asked(function_type) {
                 let unanswered = Some(why.to_owned());
-                request.answers.push(ObjectAnswer { id, unanswered, ..ObjectAnswer::default() });
+                let has_no_object = [STOPPED, NO_CLASS].contains(&why);
+                request.answers.push(ObjectAnswer {
+                    id,
+                    unanswered,
+                    has_no_object,
+                    ..ObjectAnswer::default()
+                });
                 continue;
             }
-            match self.send_built_in(now, function_type, ask) {
+            match self.send_built_in(now, function_type, ask, false) {
                 Ok(message) => request.messages.push(message),
                 Err(error) => {
                     let error = Some(error.to_string());
@@ -144,9 +168,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     fn why_not_asked(&self, function_type: &TypeName) -> Option<&'static str> {
         let application = &self.config.application;
         if self.lifecycle.is_offline() {
-            Some("the node is stopped")
+            Some(STOPPED)
+        } else if application.held_types().contains(function_type) {
+            Some("the class is held, and `fogfun status` says why")
         } else if !application.is_class(function_type) {
-            Some("no class serves this function type")
+            Some(NO_CLASS)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
             Some("the node is not accepting messages right now")
         } else if self.instances.migrates_or_redirects()
@@ -163,9 +189,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         now: Instant,
         function_type: &TypeName,
         ask: &ObjectAsk,
+        overtakes: bool,
     ) -> Result<UnansweredMessage, TaskError> {
         let address = Address::new(function_type.clone(), &ask.id).map_err(TaskError::refused)?;
-        let call = serde_json::to_vec(&ask.request).map_err(TaskError::refused)?;
+        let mut call = serde_json::to_vec(&ask.request).map_err(TaskError::refused)?;
+        if overtakes {
+            call.splice(..1, OVERTAKING_BEGINNING.iter().copied());
+        }
         self.config
             .limits
             .sizes
@@ -187,7 +217,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let index = self.instances.find_or_insert(&address);
         self.instances.enqueue(now, index, arrival, envelope);
 
-        // The commands behind the other requests can edit the states directly instead.
+        // A correction passes failing messages, and the other commands can edit the states directly.
         let needs_object = matches!(
             ask.request,
             ObjectRequest::Check { .. } | ObjectRequest::Import { .. } | ObjectRequest::Call(_)
@@ -235,10 +265,51 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         for mut request in late {
             for message in std::mem::take(&mut request.messages) {
                 let answer = self.end_wait(now, &request, &message);
-                request.answers.push(answer);
+                let correction = request.correction.take().filter(|_| answer.unanswered.is_some());
+                match correction.and_then(|ask| self.send_ahead(now, &message.address, &ask)) {
+                    Some(ahead) => {
+                        request.deadline = now + (CALL_TIME_MAX - ANSWER_TIME_MAX);
+                        request.messages.push(ahead);
+                    }
+                    None => request.answers.push(answer),
+                }
             }
             self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
         }
+    }
+
+    /// Sends a correction that passes the waiting messages of its object. A call in flight is repeated behind
+    /// it. But an operator's call must not be repeated, so the correction then keeps its place.
+    fn send_ahead(&mut self, now: Instant, address: &Address, ask: &ObjectAsk) -> Option<UnansweredMessage> {
+        let message = self.send_built_in(now, address.function_type(), ask, true).ok()?;
+        let index = self.instances.find(address)?;
+        if !self.instances.at(index).mailbox.begins_with_operator_call() {
+            self.remote.drop_batch(index, &mut self.instances);
+            self.offload.discard_response(index);
+            self.instances.at(index).mailbox.begin_overtaking();
+            self.instances.retry(Instant::MAX, |retrying| retrying == index);
+        }
+        Some(message)
+    }
+
+    /// Withdraws the corrections that wait for an object, and returns their number.
+    pub(super) fn cancel_corrections(&mut self, now: Instant, address: &Address) -> u64 {
+        let is_it = |request: &mut PendingObjectRequest| {
+            request.is_correction && request.messages.iter().any(|message| message.address == *address)
+        };
+        let cancelled: Vec<_> = self.open_requests.0.extract_if(.., is_it).collect();
+        let count = cancelled.len() as u64;
+
+        for mut request in cancelled {
+            for message in std::mem::take(&mut request.messages) {
+                let answer = self.end_wait(now, &request, &message);
+                let unanswered =
+                    answer.unanswered.as_ref().map(|_| "the correction was cancelled".to_owned());
+                request.answers.push(ObjectAnswer { unanswered, ..answer });
+            }
+            self.open_requests.reply_if_complete(now, request, &mut self.epochs, &mut self.outputs);
+        }
+        count
     }
 
     /// Withdraws a message that has no answer at its deadline, unless it is a call that has begun. Returns
@@ -260,11 +331,14 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             if message.arrival == first && self.forbid_repeat_of_call(now, index) {
                 return ObjectAnswer { has_begun: true, ..answer };
             }
+            let own_error = self.error_of_first(index).filter(|_| request.is_correction);
             if message.arrival >= first && self.withdraw(now, index, message.arrival).is_ok() {
-                let late = if request.is_call { CALL_UNANSWERED } else { UNANSWERED };
-                let why = match &message.earlier_error {
-                    Some(error) => format!("{late}, and its earlier messages fail: {error}"),
-                    None => late.to_owned(),
+                let late =
+                    if request.is_call || request.is_correction { CALL_UNANSWERED } else { UNANSWERED };
+                let why = match (&message.earlier_error, own_error) {
+                    (Some(error), _) => format!("{late}, and its earlier messages fail: {error}"),
+                    (None, Some(error)) => format!("{late}: {:.ERROR_CHARS_MAX$}", error.cause),
+                    (None, None) => late.to_owned(),
                 };
                 let is_behind_failures = message.earlier_error.is_some();
                 return ObjectAnswer { unanswered: Some(why), is_behind_failures, ..answer };
@@ -307,9 +381,11 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
 /// How long to wait for an object's answer. Chosen: a healthy object answers in milliseconds, and a person is
 /// waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const STOPPED: &str = "the node is stopped";
+const NO_CLASS: &str = "no class serves this function type";
 const UNANSWERED: &str = "the object did not answer within 5 s";
-/// How long to wait for the answer to a call. Chosen: a method may ask a web service, and the admin socket's
-/// client gives up after 30 s.
+/// How long to wait for the answer to a call or a correction. Chosen: a method may ask a web service, and the
+/// admin socket's client gives up after 30 s.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
 const CALL_UNANSWERED: &str = "the object did not answer within 20 s";
 /// The longest error that an answer quotes. Chosen: a few lines, for each of a request's hundreds of objects.

@@ -287,6 +287,7 @@ impl OffloadedCalls {
         let room = usual.max(batch.response_bytes);
         let mut request = HelperRequest::new(address, now_ms, wall_ms, room);
         request.sizes = config.limits.sizes;
+        request.features = Some(context.features.0);
 
         let mut bytes = 0;
         for waiting in mailbox.batch().take(if batch.ends > 0 { 1 } else { learned.cost.batch() }) {

@@ -20,7 +20,7 @@ use super::epochs::EpochTracker;
 use super::instances::InstanceIndex;
 use super::storage::Storage;
 use super::task_error::TaskError;
-use super::waiting_clients::client_of_continuation;
+use super::waiting_clients::{client_of_continuation, clients_of_questions, clients_of_timers};
 use super::{InvocationMonitor, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
@@ -79,6 +79,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         // wrote.
         let names = StateSearch::new(now, &self.storage, &self.instances).state_names(&address)?;
         let has_questions = names.iter().any(|name| is_state_with_questions(name));
+        // An object that has ended has moved its open questions into `_ended`.
+        let keeps_questions =
+            !removal.clears(ended::STATE) && effects.mutations.iter().any(|it| it.name == ended::STATE);
         for name in names {
             if removal.clears(&name) && effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
@@ -86,16 +89,18 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         }
 
         let mut timers = self.timers.own_timers(&address, &self.storage)?;
-        timers.retain(|(_, timer)| removal.removes(timer.token.as_deref()));
-
-        // With the other token, an ended object keeps the open questions.
-        if !has_questions || removal.token() != Some(FORGET_TOKEN) {
+        if !has_questions || keeps_questions {
+            timers.retain(|(_, timer)| removal.removes(timer.token.as_deref()));
             return Ok(RemovedWork { timers, clients: Vec::new() });
         }
 
         // The stored questions include those that this call has closed. Their clients get its reply, or that
         // of the continuation which it sends.
-        let mut clients = self.waiting_clients(now, &address, &timers)?;
+        let mut clients = if removal.clears(ended::STATE) {
+            self.waiting_clients(now, &address, &timers)?
+        } else {
+            self.spare_ended(now, &address, &mut timers)?
+        };
         for message in &effects.messages {
             let served = client_of_continuation(&message.argument).unwrap_or_else(|| message.target.clone());
             clients.retain(|client| *client != served);
@@ -103,11 +108,29 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         Ok(RemovedWork { timers, clients })
     }
 
-    /// Removes an id's data without calling its function. Returns the number of removed states and timers.
+    /// Takes the timeouts of ended objects out of an id's own timers. Returns the clients that wait for the
+    /// id's present object.
+    fn spare_ended(
+        &self,
+        now: Instant,
+        address: &Address,
+        timers: &mut FoundTimers,
+    ) -> Result<Vec<Address>, TaskError> {
+        let states = StateSearch::new(now, &self.storage, &self.instances);
+        let objects: Vec<_> = ended::objects(&states.content(address, ended::STATE)?).collect();
+        timers.retain(|(_, timer)| !objects.iter().any(|object| object.has_timeout(timer.token.as_deref())));
+
+        let clients = clients_of_questions(&states.content(address, questions::STATE)?);
+        Ok(clients.into_values().chain(clients_of_timers(timers)).collect())
+    }
+
+    /// Removes an id's present object without calling its function. Returns the number of removed states and
+    /// timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, TaskError> {
-        let timers = self.timers.own_timers(address, &self.storage)?;
-        let names = StateSearch::new(now, &self.storage, &self.instances).state_names(address)?;
-        let clients = self.waiting_clients(now, address, &timers)?;
+        let mut timers = self.timers.own_timers(address, &self.storage)?;
+        let mut names = StateSearch::new(now, &self.storage, &self.instances).state_names(address)?;
+        names.retain(|name| name != ended::STATE);
+        let clients = self.spare_ended(now, address, &mut timers)?;
         for name in &names {
             self.change_state(now, [address.function_type().as_str(), address.id(), name], Change::Clear)?;
         }

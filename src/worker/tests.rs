@@ -5,6 +5,7 @@ mod announced;
 mod backlog;
 mod bench;
 mod bursts;
+mod case_tables;
 mod catch_up;
 mod causes;
 mod damage;

@@ -18,6 +18,7 @@ use serde::Deserialize;
 
 use crate::admin::StateSearch;
 use crate::delayed::{DelayedMessage, TimerKey};
+use crate::removal::is_state_with_questions;
 use crate::task_error::TaskError;
 use crate::{InvocationMonitor, Worker};
 
@@ -65,10 +66,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         address: &Address,
         name: &str,
     ) -> Result<Vec<Address>, TaskError> {
-        if name != questions::STATE {
+        if !is_state_with_questions(name) {
             return Ok(Vec::new());
         }
         let content = StateSearch::new(now, &self.storage, &self.instances).content(address, name)?;
+        if name == ended::STATE {
+            let of_object = |object: Ended| clients_of_questions(object.questions()).into_values();
+            return Ok(ended::objects(&content).flat_map(of_object).collect());
+        }
+
         let timers = self.timers.sent_by(self.storage.base(), address)?;
         Ok(clients_of_questions(&content).into_values().chain(clients_of_timers(&timers)).collect())
     }
@@ -97,12 +103,12 @@ pub(crate) fn client_of_continuation(value: &TypedValue) -> Option<Address> {
 }
 
 /// A question of a backlog keeps its continuation in its timer.
-fn clients_of_timers(timers: &[(TimerKey, DelayedMessage)]) -> impl Iterator<Item = Address> {
+pub(crate) fn clients_of_timers(timers: &[(TimerKey, DelayedMessage)]) -> impl Iterator<Item = Address> {
     timers.iter().filter_map(|(_, timer)| client_of_continuation(&timer.envelope.value))
 }
 
 /// Reads the content of the state `_questions`, which is empty if no question is open.
-fn clients_of_questions(content: &[u8]) -> ClientsByTicket {
+pub(crate) fn clients_of_questions(content: &[u8]) -> ClientsByTicket {
     let questions: BTreeMap<String, Continuation> = serde_json::from_slice(content).unwrap_or_default();
     questions.into_iter().filter_map(|(ticket, question)| Some((ticket, question.client()?))).collect()
 }

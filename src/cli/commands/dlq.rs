@@ -236,7 +236,7 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
         run_batches(data, letters, |letters| AdminRequest::DeadLetterCount { letters }, u64::MAX)?;
     if count == 0 {
         let text = "not found: no dead letter matches; `fogfun dlq list` shows the type and id of each. A \
-                    record that an ingress refused has the type fogfun/session. Skipped records, and those \
+                    record that an ingress refused has the type fogfun/session. Quiet ones, and those \
                     with a reused message id, need --reason or their key";
         return Err(Failure(Exit::NotFound, text.to_owned()));
     }

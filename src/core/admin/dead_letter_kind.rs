@@ -7,6 +7,7 @@ catalogue! {
     pub enum DeadLetterKind {
         Failed = "failed",
         Skipped = "skipped",
+        EndedTimer = "ended-timer",
         NotUtf8 = "not-utf8",
         NotJson = "not-json",
         NotNumber = "not-number",
@@ -35,6 +36,6 @@ impl DeadLetterKind {
     /// Quiet letters raise no alarm, are not logged or counted among the dead letters, and never close the
     /// intake. Only their reason or their key selects them.
     pub fn is_quiet(keyword: &str) -> bool {
-        Self::Skipped == keyword || Self::ReusedQuiet == keyword
+        Self::Skipped == keyword || Self::EndedTimer == keyword || Self::ReusedQuiet == keyword
     }
 }

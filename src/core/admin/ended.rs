@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::objects::is_overtaking_correction;
 use super::{questions, windows};
+use crate::value::call::text_of_call;
 use crate::value::{TypedValue, json};
 
 pub const STATE: &str = "_ended";
@@ -39,12 +41,24 @@ pub struct Ended {
     /// `None` in the state, and in a message that is the whole object.
     #[serde(skip_serializing_if = "is_default")]
     pub role: Option<Role>,
+    /// Whether the object is too large for `_ended`. Its states then stay where they were.
+    #[serde(skip_serializing_if = "is_default")]
+    pub in_place: bool,
+    /// Present in a step that stands for a timer, and must become a dead letter instead of running.
+    #[serde(skip_serializing_if = "is_default")]
+    pub letter: Option<TimerLetter>,
     /// In the note, how many objects with open questions are dead letters.
     #[serde(skip_serializing_if = "is_default")]
     pub away: usize,
     /// In the note, the times of their first and their last question.
     #[serde(skip_serializing_if = "is_default")]
     pub asked: Option<(u64, u64)>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct TimerLetter {
+    pub reason: String,
+    pub is_quiet: bool,
 }
 
 /// What the marker that is under way follows.
@@ -78,7 +92,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl Ended {
     pub fn encode(&self) -> Vec<u8> {
-        let states = self.states.iter().map(|(name, value)| (name.clone(), value));
+        let states = self.states.iter().filter(|_| !self.in_place).map(|(name, value)| (name.clone(), value));
         let all: Vec<_> =
             states.chain(self.waiting.iter().map(|value| (SmolStr::default(), value))).collect();
         let values =
@@ -109,6 +123,15 @@ impl Ended {
         Some((ended, rest))
     }
 
+    /// Whether the timer with this token is the timeout of one of its questions.
+    pub fn has_timeout(&self, token: Option<&str>) -> bool {
+        let Some(ticket) = token.and_then(|token| token.strip_prefix(questions::TOKEN_PREFIX)) else {
+            return false;
+        };
+        let series = ticket.rsplit_once('-').map_or(ticket, |(series, _)| series);
+        questions::has_name(self.questions(), ticket) || questions::has_name(self.questions(), series)
+    }
+
     /// The content of the state `_questions`, which is empty unless a question is open.
     pub fn questions(&self) -> &[u8] {
         self.states.get(questions::STATE).map_or(&[], TypedValue::bytes)
@@ -124,6 +147,23 @@ pub fn objects(mut content: &[u8]) -> impl Iterator<Item = Ended> {
     })
 }
 
+/// Whether the content of `_ended` has an object whose states are still those of its id.
+pub fn has_one_in_place(content: &[u8]) -> bool {
+    // The search is much quicker than decoding hundreds of objects for each record.
+    memchr::memmem::find(content, b"\"in_place\"").is_some() && objects(content).any(|it| it.in_place)
+}
+
+/// If a message stands for a timer of an ended object, returns why, and the message that a retry sends.
+#[inline]
+pub fn split_letter(message: &TypedValue) -> Option<(TimerLetter, TypedValue)> {
+    if message.typename != TYPENAME {
+        return None;
+    }
+    let (mut step, _) = Ended::decode(message.bytes())?;
+    let letter = step.letter.take()?;
+    Some((letter, TypedValue::new(TYPENAME, step.encode())))
+}
+
 /// Returns the Unix microseconds with which a ticket or the name of an ended object begins.
 pub fn time_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.split_once('-')?.0, 16).ok()
@@ -132,7 +172,7 @@ pub fn time_of(name: &str) -> Option<u64> {
 /// Whether a node delivers a message before the others that wait for its address.
 #[inline]
 pub fn overtakes(message: &TypedValue) -> bool {
-    windows::is_closed_window(message) || message.typename == TYPENAME
+    windows::is_closed_window(message) || message.typename == TYPENAME || is_overtaking_correction(message)
 }
 
 /// Describes the state or a message of ended objects, or else [of windows](windows::text), for the operator.
@@ -159,12 +199,14 @@ fn text_of(ended: &Ended, time: &dyn Fn(u64) -> String) -> String {
     };
     let tell = |value: &TypedValue| {
         let (typename, bytes) = (value.typename.as_str(), value.bytes());
-        windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes))
+        let text = windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes));
+        text.or_else(|| Some(format!("the timer {}", text_of_call(&serde_json::from_slice(bytes).ok()?)?)))
     };
     let next = ended.waiting.first().or_else(|| ended.states.get(questions::STATE)).and_then(tell);
     let doing = next.unwrap_or_else(|| match (ended.role, ended.awaits) {
         (Some(Role::Marker), _) => "the next step".to_owned(),
         (_, Some(_)) => "a method is due".to_owned(),
+        (None, None) if ended.in_place => "it keeps the id until its questions are answered".to_owned(),
         (_, None) => "on_forget".to_owned(),
     });
     format!("ended at {}: {doing}", time(ended_us / 1000))

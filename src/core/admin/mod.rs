@@ -37,7 +37,7 @@ pub use status::Status;
 pub use status_parts::{
     ConnectorProblem, ConnectorStatus, DeadLetterSummary, EndpointStatus, FIELDS_OUTBOX, FailingFunction,
     FlowStatus, FunctionStatus, IdsTooLarge, IntakeClosed, LISTENER_NAME, LargeState, LostSession,
-    NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Reconnections, Stopped, WorkerStatus,
+    NewestDeadLetter, NodeStatus, OUTPUTS_OUTBOX, Reconnections, Stopped, WaitingEnding, WorkerStatus,
 };
 pub use suspected_rename::SuspectedRename;
 pub use usage::{StoredStates, UnusedStates};
@@ -155,6 +155,8 @@ pub enum AdminRequest {
     /// Cancels the timer with this key, which this function type and id have set. The timer's token may stand
     /// for `key`.
     TimerCancel { function_type: String, id: String, key: String },
+    /// Withdraws the corrections that wait for an object. Counts them.
+    CorrectionCancel { function_type: String, id: String },
     /// Returns the count 1 if the function type is bound, and 0 otherwise.
     Binds { function_type: String },
     /// Injects a record into each ingress that subscribes to its topic, and counts those ingresses. With a
@@ -241,7 +243,10 @@ impl AdminRequest {
             Self::Binds { .. } | Self::EntitySettingsGet | Self::RetainedList { .. } => true,
             Self::UnrelatedNamesGet => true,
             Self::EntitySettingsSet { .. } | Self::UnrelatedNamesSet { .. } => false,
-            Self::Objects { .. } | Self::ObjectDelete { .. } | Self::TimerCancel { .. } => false,
+            Self::Objects { .. }
+            | Self::ObjectDelete { .. }
+            | Self::TimerCancel { .. }
+            | Self::CorrectionCancel { .. } => false,
             Self::MessageSetAside { .. } | Self::RecordSend { .. } => false,
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
             Self::Snapshot | Self::MessageDrop { .. } | Self::Trigger { .. } => false,

@@ -13,6 +13,8 @@ pub use self::choices::Choice;
 pub use self::kind::Kind;
 use super::AdminValue;
 use crate::limits::VALUE_BYTES_DEFAULT;
+use crate::remote::method::CALL_TYPENAME;
+use crate::value::TypedValue;
 
 /// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
 /// field.
@@ -146,6 +148,9 @@ pub struct ObjectAnswer {
     /// Whether the request is `unanswered` because it has waited behind messages that fail.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_behind_failures: bool,
+    /// Whether the request is `unanswered` because no object runs: the node is stopped, or lacks the class.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_object: bool,
 }
 
 impl ObjectAnswer {
@@ -153,6 +158,23 @@ impl ObjectAnswer {
     pub fn is_deferred(&self) -> bool {
         self.has_run && self.value.is_none() && self.error.is_none()
     }
+}
+
+/// The beginning of a correction that passes the waiting messages of its object. An earlier version ignores
+/// the key, and keeps the order.
+pub const OVERTAKING_BEGINNING: &[u8] = br#"{"overtakes":true,"#;
+
+/// Whether a message is a correction that passes the waiting messages of its object.
+#[inline]
+pub fn is_overtaking_correction(message: &TypedValue) -> bool {
+    message.typename == CALL_TYPENAME && message.bytes().starts_with(OVERTAKING_BEGINNING)
+}
+
+/// Says that a correction has had no effect, given why it is `unanswered`.
+pub fn not_corrected(why: &str) -> String {
+    format!(
+        "nothing was changed, because {why}. Try again later. To write a field without its class, stop the node"
+    )
 }
 
 /// For this long after `dlq add`, the failing messages that hold up an import or a call become dead letters

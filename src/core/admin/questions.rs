@@ -18,6 +18,8 @@ pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
 /// The entry of the open questions that stands for all those that carry their continuation.
 pub const CARRIED_ENTRY: &str = "carried";
+/// The entry of the open questions that counts the [failed continuations](crate::function::owner).
+pub const FAILED_ENTRY: &str = "failed";
 
 /// The answers of one function type that keep arriving after their questions have ended.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -77,6 +79,11 @@ pub enum QuestionFailure {
     Unread,
 }
 
+/// Whether the content of a state lists this ticket, series of carried questions, or owner.
+pub fn has_name(content: &[u8], name: &str) -> bool {
+    std::str::from_utf8(content).is_ok_and(|text| text.contains(&format!("\"{name}\"")))
+}
+
 /// Describes a question, an answer, an HTTP request or a related internal value for the operator. Returns
 /// `None` for a value of any other type. `bytes` may be truncated.
 pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
@@ -127,6 +134,9 @@ fn timeout(timeout: &Value) -> Option<String> {
 }
 
 fn continuation(question: &Value) -> Option<String> {
+    if question["owner"]["is_dropped"] == true {
+        return Some("a failed continuation was dropped".to_owned());
+    }
     let then = text_of_call(&question["then"])?;
     if question.get("ticket").is_some() {
         return Some(format!("the timeout of a question, then {then}"));
@@ -156,6 +166,10 @@ fn state(state: &Value) -> Option<String> {
     for (ticket, question) in state.as_object()? {
         if ticket == CARRIED_ENTRY {
             all.push("further questions, which `fogfun timers` lists".to_owned());
+            continue;
+        }
+        if ticket == FAILED_ENTRY {
+            all.push("failed continuations, which `fogfun dlq list` lists".to_owned());
             continue;
         }
 

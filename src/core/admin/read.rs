@@ -219,6 +219,7 @@ mod tests {
             },
             AdminRequest::ObjectDelete { function_type: text("a/f"), id: text("1") },
             AdminRequest::TimerCancel { function_type: text("a/f"), id: text("1"), key: text("k") },
+            AdminRequest::CorrectionCancel { function_type: text("a/f"), id: text("1") },
             AdminRequest::UnrelatedNamesGet,
             AdminRequest::UnrelatedNamesSet { json: text("[]") },
             AdminRequest::EntitySettingsGet,

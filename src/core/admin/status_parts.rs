@@ -127,6 +127,8 @@ pub struct WorkerStatus {
     pub refusals: Vec<RefusalStatus>,
     pub dead_letters: u64,
     pub dead_letter_piles: Vec<DeadLetterSummary>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting_endings: Vec<WaitingEnding>,
     pub addresses_retrying: u64,
     pub calls_out: u64,
     /// Addresses that wait until a call for another address reveals which states their function declares.
@@ -519,4 +521,13 @@ impl ConnectorStatus {
     pub fn is_connected(&self) -> bool {
         self.connection == ConnectionStatus::Connected
     }
+}
+
+/// An ended object whose windows and `on_forget` wait for a continuation that is a dead letter.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct WaitingEnding {
+    pub address: String,
+    /// The key of the dead letter.
+    pub letter: String,
 }

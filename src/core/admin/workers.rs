@@ -41,6 +41,7 @@ impl AdminRequest {
             | Self::StateDelete { id, .. }
             | Self::ObjectDelete { id, .. }
             | Self::TimerCancel { id, .. }
+            | Self::CorrectionCancel { id, .. }
             | Self::MessageSend { id, .. }
             | Self::Trigger { ingress: id, .. }
             | Self::DeadLetterAdd { egress: id }
@@ -116,6 +117,7 @@ impl AdminRequest {
             | Self::ClientList { .. }
             | Self::ObjectDelete { .. }
             | Self::TimerCancel { .. }
+            | Self::CorrectionCancel { .. }
             | Self::Binds { .. }
             | Self::RecordSend { .. }
             | Self::DeadLetterGroups

@@ -18,6 +18,7 @@ use crate::function::{CallClock, Context, Directory, FunctionError, StatefulFunc
 use crate::limits::{SizeLimits, TABLE_KEY_BYTES_MAX};
 use crate::state::base::BaseError;
 use crate::state::value::{Envelope, decode_envelope, decode_state, encode};
+use crate::support::DataFeatures;
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
 
@@ -127,13 +128,13 @@ impl HelperFunctions {
         let now_ms = state.now_ms;
         let wall_ms = state.wall_ms;
         let sizes = state.sizes;
-        let is_on_node = state.is_on_node;
+        let node_features = state.node_features;
         let zone = from.zone_rules();
         let clock = CallClock { unix_ms: &|| wall_ms, zone };
         let context = Context::new(address, caller, headers, now_ms, &mut self.effects, state, from);
         let mut context = context.with_clock(clock).with_sizes(sizes);
-        if is_on_node {
-            context = context.on_node();
+        if let Some(features) = node_features {
+            context = context.on_node(features);
         }
         let begun_us = clock_us();
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
@@ -153,7 +154,7 @@ fn unpack(request: HelperRequest) -> Option<(Address, Vec<Envelope>, PrefetchedS
         is_whole: false,
         wall_ms: request.wall_ms,
         sizes: request.sizes,
-        is_on_node: true,
+        node_features: Some(request.features.map_or(DataFeatures::LAST_RELEASE, DataFeatures)),
         ..PrefetchedState::whole(request.now_ms)
     };
     for fact in request.facts {
@@ -184,8 +185,8 @@ pub struct PrefetchedState {
     /// The wall-clock time that the call's invocations see, in Unix milliseconds.
     pub wall_ms: u64,
     sizes: SizeLimits,
-    /// Whether the call comes from a node's worker, and not from the caller of a URL.
-    is_on_node: bool,
+    /// Present if the call comes from a node's worker, and not from the caller of a URL.
+    node_features: Option<DataFeatures>,
     /// Whether the copy contains all states of the address.
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
@@ -210,7 +211,7 @@ impl PrefetchedState {
             now_ms,
             wall_ms: now_ms,
             sizes: SizeLimits::DEFAULT,
-            is_on_node: false,
+            node_features: None,
             is_whole: true,
             states: BTreeMap::new(),
             missed: None,

@@ -31,6 +31,9 @@ pub struct HelperRequest {
     /// The leader's size limits. They apply even if the board that runs the call has different limits.
     #[n(7)]
     pub sizes: SizeLimits,
+    /// The [features](crate::support::DataFeatures) of all boards. The last release uses the number 8.
+    #[n(9)]
+    pub features: Option<u8>,
 }
 
 /// A function's read of a state: one entry, all entries, or the last subkey. The string is the state's name.
@@ -71,6 +74,7 @@ impl HelperRequest {
             envelopes: Vec::new(),
             wall_ms,
             sizes: SizeLimits::DEFAULT,
+            features: None,
         }
     }
 

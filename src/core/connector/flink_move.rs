@@ -78,7 +78,11 @@ impl MovePhase {
                 self.has_left().then_some(MOVED)
             }
             StateSet { .. } | StateDelete { .. } | MessageSend { .. } if self.has_left() => Some(MOVED),
-            Objects { .. } | ObjectDelete { .. } | TimerCancel { .. } | RecordSend { .. }
+            Objects { .. }
+            | ObjectDelete { .. }
+            | TimerCancel { .. }
+            | CorrectionCancel { .. }
+            | RecordSend { .. }
                 if self.has_left() =>
             {
                 Some(MOVED)
@@ -90,6 +94,7 @@ impl MovePhase {
             | Objects { .. }
             | ObjectDelete { .. }
             | TimerCancel { .. }
+            | CorrectionCancel { .. }
             | RecordSend { .. }
             | DeadLetterRetry { .. }
             | MessageSend { .. } => self.closes_ingresses().then_some(MOVING),

@@ -25,6 +25,7 @@ use crate::function::effects::{
 use crate::function::kinds::{StateKind, StateKinds};
 use crate::function::{Expiration, FunctionError, StatefulFunction};
 use crate::limits::{DELAY_MS_MAX, SizeLimits, TABLE_KEY_BYTES_MAX, TOKEN_BYTES_MAX, TooLarge};
+use crate::support::{DataFeature, DataFeatures};
 use crate::value::message::{EgressRecord, Headers, Message};
 use crate::value::payload::Payload;
 use crate::value::question::Question;
@@ -85,7 +86,7 @@ pub struct Context<'a> {
     effects_bytes: usize,
     timer_changes: usize,
     sizes: SizeLimits,
-    is_on_node: bool,
+    node_features: Option<DataFeatures>,
     is_of_ended_object: bool,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
@@ -135,7 +136,7 @@ impl<'a> Context<'a> {
             effects_bytes: 0,
             timer_changes: 0,
             sizes: SizeLimits::DEFAULT,
-            is_on_node: false,
+            node_features: None,
             is_of_ended_object: false,
             state,
             directory,
@@ -181,15 +182,22 @@ impl<'a> Context<'a> {
     /// Declares that a node makes this call, and neither Flink nor another caller of a URL.
     #[must_use]
     #[doc(hidden)]
-    pub fn on_node(self) -> Self {
-        Self { is_on_node: true, ..self }
+    pub fn on_node(self, features: DataFeatures) -> Self {
+        Self { node_features: Some(features), ..self }
     }
 
     /// Only a node restores short tickets and carried continuations, and lets closed windows overtake.
     #[must_use]
     #[doc(hidden)]
     pub fn is_on_node(&self) -> bool {
-        self.is_on_node
+        self.node_features.is_some()
+    }
+
+    /// Whether the caller is a node, and every board of its cluster understands this feature.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn node_has(&self, feature: DataFeature) -> bool {
+        self.node_features.is_some_and(|features| features.has(feature))
     }
 
     /// Runs a part of this invocation on the states of an ended object. Returns its result and its effects,
@@ -201,12 +209,12 @@ impl<'a> Context<'a> {
         part: impl FnOnce(&mut Context<'_>) -> T,
     ) -> (T, Effects) {
         let mut effects = Effects::default();
-        let Self { self_address, caller, headers, now_ms, directory, sizes, is_on_node, .. } = *self;
+        let Self { self_address, caller, headers, now_ms, directory, sizes, node_features, .. } = *self;
         let mut inner = Context {
             clock: self.clock.as_ref().map(|clock| CallClock { unix_ms: clock.unix_ms, zone: clock.zone }),
             wall_time: OnceCell::from(self.wall_time()),
             sizes,
-            is_on_node,
+            node_features,
             is_of_ended_object: true,
             ..Context::new(self_address, caller, headers, now_ms, &mut effects, state, directory)
         };

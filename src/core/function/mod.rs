@@ -24,6 +24,8 @@ mod expiration;
 mod handlers;
 mod kinds;
 mod operation;
+#[doc(hidden)]
+pub mod owner;
 mod provider;
 #[doc(hidden)]
 pub mod rejection;

@@ -5,7 +5,7 @@
 //! Extension                1 takes_partial_reply · 2 zone_name · 3 zone_rules
 //!                          · 4 value_bytes · 5 states_bytes · 6 takes_window_stop · 7 removes_rejection
 //!                          · 8 takes_carried_continuations · 9 takes_short_tickets · 10 takes_endings
-//!                          · 11 takes_failure
+//!                          · 11 takes_failure · 12 features
 //! FromFunction             1000 stop: Stop · 1001 skipped · 1002 elapsed_us · 1003 skip: Skip, …
 //!                          · 1004 unused_attribute: UnusedAttribute, … · 1005 unread: UndecodedAnswer, …
 //! Stop                     1 handled · 2 error · 3 is_rejection · 4 is_for_window · 5 place · 6 site
@@ -25,6 +25,7 @@ use smol_str::SmolStr;
 
 use super::outcome::printable;
 use crate::admin::failure::Failure;
+use crate::support::DataFeatures;
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes, put_number};
 
 /// The time zone that a module names, in a form that needs no zone files where the function runs.
@@ -52,6 +53,8 @@ pub struct RequestExtension {
 pub struct StateLimits {
     pub value_bytes: usize,
     pub states_bytes: usize,
+    /// The kinds of data that a function may store, because every board understands them.
+    pub features: DataFeatures,
 }
 
 impl RequestExtension {
@@ -96,6 +99,7 @@ impl RequestExtension {
         put_bool(TAKES_SHORT_TICKETS, true, &mut fields);
         put_bool(TAKES_ENDINGS, true, &mut fields);
         put_bool(TAKES_FAILURE, true, &mut fields);
+        put_number(FEATURES, limits.features.0.into(), &mut fields);
         self.encoded.clear();
         put_bytes(EXTENSION, &fields, &mut self.encoded);
     }
@@ -288,6 +292,7 @@ const TAKES_CARRIED_CONTINUATIONS: u32 = 8;
 const TAKES_SHORT_TICKETS: u32 = 9;
 const TAKES_ENDINGS: u32 = 10;
 const TAKES_FAILURE: u32 = 11;
+const FEATURES: u32 = 12;
 // Fields of FromFunction.
 const STOP: u32 = 1_000;
 const SKIPS: u32 = 1_001;

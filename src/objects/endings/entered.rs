@@ -2,27 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::ended::{self, Ended, MarkerPlace, Role, time_of};
-use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::admin::ended::{self, Ended, MarkerPlace, Role, TimerLetter, time_of};
+use fogfun_core::admin::questions::{TOKEN_PREFIX, has_name};
 use fogfun_core::function::WINDOWS_TYPENAME;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, StateAccess, StateValue};
+use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::BaseError;
+use fogfun_core::support::DataFeature;
 use fogfun_core::value::UnknownFields;
 use fogfun_core::value::payload::Payload;
-use fogfun_core::{Context, FunctionError, TypedValue};
+use fogfun_core::{Address, Context, FunctionError, TypedValue};
 use smol_str::SmolStr;
 
-use super::{advance, is_own_step, store_objects, stored_objects, value_of, with_note};
+use super::{
+    advance, awaits_answers, is_own_step, send, states_of, step, store_objects, stored_objects, value_of,
+    with_note,
+};
 use crate::Result;
+use crate::call::StoredCall;
+use crate::dispatch::Life;
 use crate::egress::Egress;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE, is_timeout};
 use crate::served_class::ServedClass;
 
 /// An ended object, between the other contents of `_ended`.
 pub(crate) struct Entered {
-    ended: Ended,
-    before: Vec<u8>,
-    after: Vec<u8>,
+    pub(super) ended: Ended,
+    pub(super) before: Vec<u8>,
+    pub(super) after: Vec<u8>,
     /// Whether the message is the whole object, and no method runs on it.
     has_come_back: bool,
 }
@@ -30,7 +37,7 @@ pub(crate) struct Entered {
 /// What a message of an ended object runs on it.
 pub(crate) enum Guest {
     Nothing,
-    /// A closed window or a continuation.
+    /// A closed window, a continuation or a timer.
     Message(TypedValue),
     LastMethod,
 }
@@ -52,15 +59,21 @@ impl Entered {
                 (found, Guest::Nothing)
             }),
             Some(Role::Step) => {
-                let step = Guest::Message(sent.waiting.pop().ok_or_else(malformed)?);
+                let step = sent.waiting.pop().map_or(Guest::LastMethod, Guest::Message);
                 // A dead letter may outlast its object, and then runs on its copy of the fields.
                 let found = Self::find(&objects, |it| it.name == sent.name);
+                if found.is_none() && sent.in_place {
+                    return Err(FunctionError::terminal(
+                        "this object has ended, and was too large to leave a copy of its fields. Enter the result \
+                         by hand, and drop this dead letter",
+                    ));
+                }
                 Some((found.unwrap_or_else(|| Self::new(sent, objects, false)), step))
             }
             None => {
                 let has_turns = sent.turn < served.windows_by_size().len();
                 let is_last =
-                    sent.calls_last && !has_turns && sent.waiting.is_empty() && sent.questions().is_empty();
+                    sent.calls_last && !has_turns && sent.waiting.is_empty() && !awaits_answers(&sent)?;
                 sent.calls_last &= !is_last;
                 let objects = with_note(&objects, -1, &sent)?;
                 Some((
@@ -71,7 +84,7 @@ impl Entered {
         })
     }
 
-    /// Finds the object that waits for a stored question, a series of carried ones, or a task.
+    /// Finds the object that has a stored question, a series of carried ones, a task or failed continuations.
     pub(crate) fn for_ticket(
         context: &mut Context<'_>,
         name: impl FnOnce() -> String,
@@ -79,15 +92,16 @@ impl Entered {
         let objects = stored_objects(context)?;
         let Some((note, _)) = Ended::decode(&objects) else { return Ok(None) };
         let name = name();
-        let key = format!("\"{name}\"");
-        let has_key = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok_and(|text| text.contains(&key));
+        let has_key = |bytes: &[u8]| has_name(bytes, &name);
+        let in_place =
+            || ended::has_one_in_place(&objects).then(|| Self::find(&objects, |it| it.in_place)).flatten();
 
         let mut is_live = false;
         for state in [QUESTIONS_STATE, TASKS_STATE] {
             is_live |= context.stored(&SmolStr::new_static(state), |it| has_key(&it.value))? == Some(true);
         }
         if is_live {
-            return Ok(None);
+            return Ok(in_place());
         }
 
         let has_task = |ended: &Ended| ended.states.get(TASKS_STATE).is_some_and(|it| has_key(it.bytes()));
@@ -111,7 +125,7 @@ impl Entered {
         Self { ended, before, after: Vec::new(), has_come_back }
     }
 
-    fn find(objects: &[u8], is_wanted: impl Fn(&Ended) -> bool) -> Option<Self> {
+    pub(super) fn find(objects: &[u8], is_wanted: impl Fn(&Ended) -> bool) -> Option<Self> {
         let mut rest = objects;
         while let Some((ended, after)) = Ended::decode(rest) {
             if is_wanted(&ended) {
@@ -123,36 +137,58 @@ impl Entered {
         None
     }
 
-    pub(crate) fn may_ask(&self) -> bool {
-        self.ended.asks_left > 0
+    pub(crate) fn life(&self) -> Life {
+        Life::Ended { may_ask: self.ended.asks_left > 0, in_place: self.ended.in_place }
     }
 
-    /// Runs `call` on the object's states. If it succeeds, stores the object and begins its next step.
+    /// Runs `call` on the object's states. If it succeeds, stores the object and begins its next step. `call`
+    /// returns whether its timers are probably a last action or a retry, so that their loss needs an alarm.
     pub(crate) fn run(
         mut self,
         context: &mut Context<'_>,
         served: &ServedClass,
-        call: impl FnOnce(&mut Context<'_>) -> Result,
+        call: impl FnOnce(&mut Context<'_>) -> Result<bool>,
     ) -> Result {
+        if self.ended.in_place {
+            self.ended.states = states_of(context, served)?;
+        }
         let mut states = self.states(context)?;
         let (result, mut effects) = context.on_other_states(&mut states, call);
-        result?;
+        let needs_timers = result?;
 
         self.take_changes(&mut effects);
+        let timers = own_timers(context.self_address(), &effects);
         self.drop_effects_on_id(context, served, &mut effects);
         let has_result = |egress: &&Egress| effects.egress.iter().any(|it| it.egress == egress.id);
         let own = served.own_egresses(Some(context.self_address().id()));
         let announced: Vec<_> = own.filter(|egress| !egress.entities.is_empty()).filter(has_result).collect();
         context.adopt(effects);
         // A result leaves, but must not bring the entity of a removed object back.
-        if !announced.is_empty() && !served.exists(context)? {
+        if !announced.is_empty() && (self.ended.in_place || !served.exists(context)?) {
             announced.into_iter().try_for_each(|egress| egress.clear(context))?;
         }
 
+        if !context.is_on_node() || context.node_has(DataFeature::WholeEndings) {
+            for timer in timers {
+                let letter = Some(TimerLetter { reason: timer_reason(&timer), is_quiet: !needs_timers });
+                send(context, &Ended { letter, ..step(served, &self.ended, vec![timer]) })?;
+            }
+        }
+        self.leave(context, served)
+    }
+
+    fn leave(self, context: &mut Context<'_>, served: &ServedClass) -> Result {
         let Self { mut ended, before, after, has_come_back } = self;
         let objects = advance(context, served, &mut ended, [&before, &after], None, has_come_back)?;
         if objects != stored_objects(context)? {
             store_objects(context, &objects)?;
+        }
+
+        if ended.in_place {
+            let stored = states_of(context, served)?;
+            for name in served.states().filter(|name| ended.states.get(name) != stored.get(name)) {
+                context.store(&name, ended.states.get(&name).cloned())?;
+            }
         }
         Ok(())
     }
@@ -206,6 +242,36 @@ impl Entered {
         effects.messages.retain(|message| message.argument.typename != WINDOWS_TYPENAME);
         effects.egress.retain(|record| !served.is_of_field(&record.egress));
     }
+}
+
+/// Returns the messages of the timers that a call has set for its own object, and that someone may miss.
+fn own_timers(own: &Address, effects: &Effects) -> Vec<TypedValue> {
+    let mut timers = Vec::new();
+    for effect in &effects.delayed {
+        // A timer replaces an earlier one with its token, and a cancellation removes that.
+        timers.retain(|(token, _)| effect.token().is_none() || *token != effect.token());
+        if let DelayedEffect::Send { message, .. } = effect
+            && message.target == *own
+            && !is_timeout(effect)
+            && message.argument.typename != WINDOWS_TYPENAME
+            && call_of(&message.argument).is_none_or(|call| call.method != "forget")
+        {
+            timers.push((effect.token(), &message.argument));
+        }
+    }
+    timers.into_iter().map(|(_, message)| message.clone()).collect()
+}
+
+fn timer_reason(timer: &TypedValue) -> String {
+    let method = call_of(timer).map_or(String::new(), |call| format!(" for `{}`", call.method));
+    format!(
+        "an ended object has set a timer{method}, which does not run by itself. Retry this dead letter to run it \
+         with that object's fields. To avoid this, call `forget()` only after the last attempt"
+    )
+}
+
+fn call_of(timer: &TypedValue) -> Option<StoredCall> {
+    (timer.typename == CALL_TYPENAME).then(|| serde_json::from_slice(timer.bytes()).ok())?
 }
 
 /// The states of an ended object. Its context refuses tables and buffers.

@@ -21,6 +21,8 @@ pub struct Effects {
     pub asked: Vec<Sent>,
     /// The body that a client of [`request`](crate::Harness::request) has got.
     pub reply: Option<String>,
+    /// Why a record, a late answer or the timer of an ended object was skipped.
+    pub skipped: Vec<String>,
 }
 
 /// A published value, or a question to a service or task. A test can compare it with a pair, such as

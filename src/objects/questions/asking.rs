@@ -63,7 +63,7 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     }
 
     let answers = parts.iter().map(|_| None).collect();
-    let open = StoredQuestion { then, answers, is_list, reply, ticket: None };
+    let open = StoredQuestion { owner: None, then, answers, is_list, reply, ticket: None };
     let mut questions = OpenQuestions::load(context)?;
     let as_text = |stored: &StateValue| String::from_utf8_lossy(&stored.value).into_owned();
     let others = context.stored(&ended::STATE.into(), as_text)?.unwrap_or_default();

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
 
 use super::open_questions::{OpenQuestions, StoredQuestion};
+use super::owners::FailedCounts;
 use crate::Result;
 
 /// Chosen: the bits then make up most of a series, which takes about 190 bytes.
@@ -86,13 +87,16 @@ pub(super) fn close(questions: &mut OpenQuestions, ticket: &str) -> Result<bool>
     Ok(was_open)
 }
 
-/// Returns the stored tickets and the series in a state `_questions`, and how many questions they had.
+/// Returns the tickets, series and owner in a state `_questions`, and how many questions it had.
 pub(crate) fn open_tickets(stored: &[u8]) -> Result<(Vec<String>, usize)> {
-    let stored = if stored.is_empty() { b"{}" } else { stored };
-    let mut questions = OpenQuestions(serde_json::from_slice(stored)?);
+    let mut questions = OpenQuestions::parse(stored)?;
+    let owner = FailedCounts::take(&mut questions)?.map(|counts| counts.name);
     let all = take(&mut questions)?;
     let count = questions.0.len() + all.iter().map(|series| series.count).sum::<usize>();
-    Ok((questions.0.into_keys().chain(all.into_iter().map(|series| series.name)).collect(), count))
+    Ok((
+        questions.0.into_keys().chain(all.into_iter().map(|series| series.name)).chain(owner).collect(),
+        count,
+    ))
 }
 
 /// Returns the last part of a ticket, unless the continuation is too large.

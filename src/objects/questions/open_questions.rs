@@ -10,6 +10,7 @@ use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
 use fogfun_core::connector::replies::{FAILURE_TYPENAME, REPLY_TYPE, refusal};
+use fogfun_core::function::owner::Owner;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
 
 #[derive(Serialize, Deserialize, Default)]
 pub(crate) struct StoredQuestion {
+    /// Set only in the message of a continuation that has failed. The worker expects it as the first key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Owner>,
     /// The continuation, without its first argument.
     pub(crate) then: StoredCall,
     /// One entry for each object, service or task that was asked. It is `None` until the answer arrives.
@@ -60,6 +64,11 @@ impl OpenQuestions {
     pub(super) fn load(context: &mut Context<'_>) -> Result<Self> {
         let stored = context.stored(&STATE, |stored| serde_json::from_slice(&stored.value))?;
         Ok(Self(stored.transpose()?.unwrap_or_default()))
+    }
+
+    /// Reads the content of a state `_questions`, which is empty if there is none.
+    pub(super) fn parse(stored: &[u8]) -> Result<Self> {
+        Ok(Self(if stored.is_empty() { BTreeMap::new() } else { serde_json::from_slice(stored)? }))
     }
 
     pub(super) fn awaited(&self) -> usize {

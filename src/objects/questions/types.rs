@@ -124,6 +124,8 @@ impl<Q: Single> Ask for Vec<Q> {
 pub trait Answers: Sized {
     /// Takes one answer for each `Answer` in this type.
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self>;
+
+    fn has_failed(&self) -> bool;
 }
 
 #[diagnostic::do_not_recommend]
@@ -164,12 +166,20 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
             failed
         }))
     }
+
+    fn has_failed(&self) -> bool {
+        self.is_err()
+    }
 }
 
 #[diagnostic::do_not_recommend]
 impl<A: Answers, B: Answers> Answers for (A, B) {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
         Ok((A::read(answers, context)?, B::read(answers, context)?))
+    }
+
+    fn has_failed(&self) -> bool {
+        self.0.has_failed() || self.1.has_failed()
     }
 }
 
@@ -178,12 +188,20 @@ impl<A: Answers, B: Answers, C: Answers> Answers for (A, B, C) {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
         Ok((A::read(answers, context)?, B::read(answers, context)?, C::read(answers, context)?))
     }
+
+    fn has_failed(&self) -> bool {
+        self.0.has_failed() || self.1.has_failed() || self.2.has_failed()
+    }
 }
 
 #[diagnostic::do_not_recommend]
 impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
         (0..answers.len()).map(|_| Answer::<T>::read(answers, context)).collect()
+    }
+
+    fn has_failed(&self) -> bool {
+        self.iter().any(Answers::has_failed)
     }
 }
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 ROOT = Path(__file__).absolute().parents[3]
 SOURCES = ROOT / "src/python"
@@ -56,3 +56,17 @@ def run_in(files: dict[str, str], code: str) -> str:
             Path(folder, name).write_text(text)
         result = python(folder, "-c", code)
     return result.stdout + result.stderr
+
+
+class Case(NamedTuple):
+    claim: str
+    events: list[str]
+    results: list[str]
+
+
+def read_cases(file: Path) -> list[Case]:
+    """Reads a table of cases that Rust runs too."""
+    text = file.read_text()
+    lines = [line.strip() for line in text.splitlines() if line and not line.startswith("#")]
+    scripts = (line.split(" => ") for line in lines[1::2])
+    return [Case(claim, it[0].split("; "), it[1].split(", ")) for claim, it in zip(lines[::2], scripts)]

@@ -2,9 +2,14 @@
 //!
 //! Each item is priced by another object, at once or when its window closes. Every session must have exactly
 //! one bill, with the sum of its own items.
+//!
+//! The last digit of a price makes its continuation fail for a while, fail for ever, or reject. An operator
+//! retries all dead letters at random times, and drops those of the last two kinds, which no bill then has.
 
 use std::collections::BTreeMap;
 
+use fogfun_core::FunctionError;
+use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
 use fogfun_module::Module;
 use fogfun_mqtt::config::Qos;
 use fogfun_objects::prelude::*;
@@ -17,6 +22,10 @@ use crate::counting::linked;
 use crate::simulation::{RecentEvents, Simulation};
 
 const IDS: u8 = 6;
+// The last digits of the prices whose continuations fail.
+const BROKEN: u32 = 3;
+const REJECTED: u32 = 5;
+const FLAKY: u32 = 7;
 const HOUR: Duration = Duration::from_hours(1);
 /// A question outlasts every fault.
 const PATIENCE: Duration = Duration::from_hours(24 * 365);
@@ -46,10 +55,22 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
         let items: Vec<u32> = (0..random.u32(1..4)).map(|_| random.u32(1..100)).collect();
         let steps =
             items.iter().map(|cents| format!("{} {cents}", if random.bool() { "buy" } else { "use" }));
-        for step in steps.chain([format!("end {session}")]) {
+        for step in Vec::from_iter(steps.chain([format!("end {session}")])) {
             simulation.client(PUBLISHER).publish(&topic, step.as_bytes(), Qos::ExactlyOnce, vec![]);
+
+            // A pause lets a continuation fail before the ending, and the operator come before or after it.
+            if random.u8(0..8) == 0 {
+                simulation
+                    .run_until(simulation.now() + embassy_time::Duration::from_millis(random.u64(0..1_500)));
+                if random.bool() {
+                    retry_letters(&mut simulation)
+                } else {
+                    drop_hopeless_letters(&mut simulation)
+                }
+            }
         }
-        bills.insert(session, items.iter().sum());
+        bills
+            .insert(session, items.iter().filter(|cents| ![BROKEN, REJECTED].contains(&(*cents % 10))).sum());
         simulation.run_until(simulation.now() + embassy_time::Duration::from_millis(random.u64(0..600)));
     }
 
@@ -58,7 +79,21 @@ pub(super) fn run(case: &SimulationCase, recorder: Option<RecentEvents>) -> Resu
     Ok(simulation)
 }
 
+fn retry_letters(simulation: &mut Simulation) {
+    simulation.ask(&AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
+}
+
+fn drop_hopeless_letters(simulation: &mut Simulation) {
+    for reason in ["hopeless", "has ended or was removed"] {
+        let letters = DeadLetterFilter { reason: Some(reason.to_owned()), ..DeadLetterFilter::default() };
+        simulation.ask(&AdminRequest::DeadLetterDrop { letters });
+    }
+}
+
 fn check(simulation: &mut Simulation, bills: &BTreeMap<u64, u32>) -> Result<(), String> {
+    drop_hopeless_letters(simulation);
+    retry_letters(simulation);
+
     let received = simulation.client(SUBSCRIBER).received();
     let published: Vec<_> = received.iter().map(|it| String::from_utf8_lossy(&it.payload)).collect();
     for (session, cents) in bills {
@@ -108,9 +143,15 @@ impl Cart {
     }
 
     #[then]
-    fn priced(&mut self, cents: Answer<u32>) -> Result {
-        self.cents += cents?;
-        Ok(())
+    fn priced(&mut self, cx: &mut Cx<Self>, cents: Answer<u32>) -> Result {
+        let cents = cents?;
+        self.cents += cents;
+        match cents % 10 {
+            BROKEN => Err(FunctionError::new("a hopeless bug")),
+            REJECTED => reject("a hopeless price"),
+            FLAKY if cx.now().second() % 7 < 3 => Err(FunctionError::new("a locked file")),
+            _ => Ok(()),
+        }
     }
 
     #[on_forget]

@@ -6,6 +6,8 @@ import { queryOf } from "./words.js";
 
 /** The default timeout of a request. */
 const ANSWER_MS_MAX = 10_000;
+/** The timeout of a request that an object answers. The node waits 20 s for that. */
+export const OBJECT_MS_MAX = 30_000;
 
 /** An error response. The message is the node's explanation. */
 export class Refused extends Error {
@@ -26,7 +28,7 @@ export const get = (path, query, signal, msMax) => ask(urlOf(path, query), {}, s
 
 /** Moves an id from the path into the query, because Home Assistant's proxy decodes the path. */
 function urlOf(path, query) {
-    const [, route = path, rest] = path.match(/^(calls|messages|state|why)\/(.*)/) ?? [];
+    const [, route = path, rest] = path.match(/^(calls|corrections|messages|state|why)\/(.*)/) ?? [];
     return `v1/${route}${queryOf({ path: rest, ...query })}`;
 }
 

@@ -1,7 +1,7 @@
 // Edits one state of an id, and undoes the edit. A state is known by its path in the API. A value is its text
 // here, or null for `None`.
 
-import { change, explain, get } from "./api.js";
+import { OBJECT_MS_MAX, change, explain, get, pathOf } from "./api.js";
 import * as lastChange from "./changes.js";
 import { find, h, singleClick } from "./dom.js";
 import { choiceOf, inFull, plainOf } from "./values.js";
@@ -13,9 +13,11 @@ const BOOL_TYPE = "io.statefun.types/bool";
 /** The choices of a bool that no class declares. */
 const BOOLS = [{ label: "no", value: false, text: "false" }, { label: "yes", value: true, text: "true" }];
 const TEXT_SHOWN_MAX = 400;
+/** A correction that takes longer than this waits behind other messages. */
+const QUICK_MS = 500;
 
 /**
- * The open editor: `{ path, state, was, wrong, isSaving, overwrites, choices, chosen }`. `was` is the value
+ * The open editor: `{ path, state, was, wrong, isSaving, waits, overwrites, choices, chosen }`. `was` is the value
  * with which it opened, `wrong` an error message, and `chosen` an index into `choices`, if the state has any.
  * `overwrites` is set once the user has been told that the value changes meanwhile.
  */
@@ -51,7 +53,9 @@ async function open(path, state, page) {
 /** `current` is the value in the last answer of the node. */
 export function show(label, current, page) {
     const { path, state, was, wrong, choices } = editing;
-    const close = () => {
+    const close = async () => {
+        // The correction's own answer says whether it was withdrawn in time.
+        if (editing.isSaving) await change("DELETE", `corrections/${pathOf(page.type, page.id)}`).catch(() => null);
         editing = null;
         redraw(path, page);
     };
@@ -68,6 +72,7 @@ export function show(label, current, page) {
                 ? choiceField(control)
                 : h("textarea", { ...control, rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false", onkeydown: saveOnEnter }),
             h("p.small.need", { id: "wrong", role: "alert" }, say(wrong)),
+            h("p.small", { role: "status" }, editing.waits && "The correction waits behind other messages, for 20 seconds at most. Cancel withdraws it."),
             h("div.row",
                 h("button.main", { onclick: singleClick() }, "Save"),
                 state.allows_none && !choices && h("button", { type: "button", onclick: singleClick(() => submit(null, page)) }, "Set to None"),
@@ -95,17 +100,25 @@ async function submit(text, page) {
     const edit = editing;
     if (edit.isSaving) return;
     edit.isSaving = true;
+    edit.wrong = "";
+    const showWait = setTimeout(() => {
+        edit.waits = true;
+        page.draw();
+    }, QUICK_MS);
     try {
         await save(edit, text, edit.overwrites ? undefined : edit.was, page);
         if (editing === edit) editing = null;
     } catch (error) {
         edit.wrong = explainChange(error);
+        if (editing !== edit) outcome = { path: edit.path, said: edit.wrong };
         if (error.status === 409) {
             await page.ask();
             edit.overwrites = true;
             edit.wrong = "The value changed while you were editing. Check the current value above, then save again to overwrite it.";
         }
     }
+    clearTimeout(showWait);
+    edit.waits = false;
     edit.isSaving = false;
     redraw(edit.path, page);
 }
@@ -122,13 +135,12 @@ async function undo(edit, before, now, page) {
 /** Sets the state, unless it no longer has the value `expected`. Without that, it overwrites any value. */
 async function save(edit, text, expected, page) {
     const { path, state } = edit;
-    const { was, now, warning } = await change("PUT", path, { text, was: expected });
-    const said = warning ? `Changed, but ${warning}.` : "Changed.";
+    const { was, now } = await change("PUT", path, { text, was: expected }, OBJECT_MS_MAX);
     // The answer lacks `was` if the node does not know the earlier value. A binary value has no text.
     const before = was === null ? null : was?.text;
     const canUndo = before === null ? state.allows_none : before !== undefined;
     const undoEdit = () => undo(edit, before, now?.text ?? null, page);
-    outcome = canUndo ? { path, said: `${said} Before:`, before, undo: undoEdit } : { path, said };
+    outcome = canUndo ? { path, said: "Changed. Before:", before, undo: undoEdit } : { path, said: "Changed." };
     lastChange.close();
     await page.ask();
 }

@@ -15,6 +15,7 @@ const ENTRIES_MAX = 20;
 const PARTS_MAX = 40;
 /** A class notes in such a state what it has published. */
 const PUBLISHED = "_published_";
+const ENDED = "_ended";
 
 /** The board's last answer, with the id's path. */
 let known = null;
@@ -87,7 +88,8 @@ function removal(ofClass, page) {
     const topics = (ofClass?.topics ?? []).map((topic) => topic.split("{id}").join(id));
     return h("div.removal", { key: "confirm" },
         h("p", "Remove ", h("bdi", id), " permanently, with its state and its own timers?",
-            topics.length > 0 && ` This also clears ${topics.join(", ")}.`),
+            topics.length > 0 && ` This also clears ${topics.join(", ")}.`,
+            known.states.some(({ name }) => name === ENDED) && " Its ended objects stay, and still finish."),
         h("div.row", h("button.main.drop", { onclick: singleClick(remove) }, "Remove"), h("button", { onclick: confirm(null) }, "Keep")));
 }
 

@@ -1,6 +1,6 @@
 // The form that sends a test message to a topic or straight to a function, or that calls a method.
 
-import { change, get, pathOf } from "./api.js";
+import { OBJECT_MS_MAX, change, get, pathOf } from "./api.js";
 import { find, h, select, singleClick } from "./dom.js";
 import { topicFor } from "./ingress.js";
 import { inFull } from "./values.js";
@@ -23,8 +23,6 @@ const TYPES = new Map([
 ]);
 /** The node shows an operation's result as a text, which cannot be sent. */
 const OPERATION_RESULT = "fogfun.types/operation-result";
-/** The node waits 20 s for the answer of a method. */
-const CALL_MS_MAX = 30_000;
 const DESTINATIONS = new Map([["topic", "A topic"], ["function", "A function"], ["method", "A method"]]);
 
 /**
@@ -245,7 +243,7 @@ async function call(mayCreate) {
     const texts = Object.fromEntries(given.map(({ name }) => [name, form.arguments.get(name) ?? ""]));
     const body = { method, arguments: texts, may_create: mayCreate };
     try {
-        return { type, id, ...await change("POST", `calls/${pathOf(type, id)}`, body, CALL_MS_MAX) };
+        return { type, id, ...await change("POST", `calls/${pathOf(type, id)}`, body, OBJECT_MS_MAX) };
     } catch (error) {
         if (error.status === 404) return { id, isNew: true };
         throw error;

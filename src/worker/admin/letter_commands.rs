@@ -13,6 +13,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, address_of};
 
 use crate::channels::credit_of;
+use crate::failed_continuations::release_for_letter;
 use crate::io::AddressedEnvelope;
 use crate::task_error::TaskError;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};
@@ -161,6 +162,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if let Some(dead) = self.letters().read(key)? {
             self.connectors.forget_refusals(key);
             self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
+            if let Some(release) = release_for_letter(key, &dead) {
+                self.release_owner(now, release);
+            }
             outcome.count += 1;
         }
         Ok(())

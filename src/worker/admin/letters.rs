@@ -4,7 +4,7 @@
 //!
 //! | kind | is listed | is counted, retried and dropped |
 //! |---|---|---|
-//! | `skipped` | by a reason | by a reason |
+//! | `skipped`, `ended-timer` | by a reason | by a reason |
 //! | `reused` | always | by its kind as the reason, or by its group |
 //! | `reused-quiet` | by its kind as the reason | by its kind as the reason, but never retried that way |
 

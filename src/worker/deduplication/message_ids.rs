@@ -102,6 +102,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         for earlier in check.list.count_reuse(number) {
             dead_letters.change_kind(ingress, earlier, kind, storage, epochs, outputs);
         }
+        self.release_displaced(now);
         self.remember_message_id(now, check);
     }
 }

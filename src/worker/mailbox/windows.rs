@@ -1,5 +1,6 @@
 //! Lets closed time windows overtake the other messages of their mailbox, so that a backlog of records finds
-//! the same state as records that arrive one by one. The messages of ended objects count as closed windows.
+//! the same state as records that arrive one by one. The messages of ended objects count as closed windows,
+//! and so does an operator's correction that has waited long.
 //!
 //! A closed window joins the end of its mailbox, and is stored and spilled like any message. While windows
 //! overtake, the mailbox hands out copies of them in place of its first messages. Recovery relies on stored

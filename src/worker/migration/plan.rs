@@ -122,3 +122,27 @@ impl StateScope {
         self.name.as_deref().unwrap_or(name)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::admin::ended::Ended;
+    use fogfun_core::function::WINDOWS_TYPENAME;
+
+    use super::*;
+
+    #[test]
+    fn a_rename_reaches_the_windows_that_wait_in_an_ended_object() {
+        let window = |state: &str| {
+            let json = format!(r#"{{"windows":"{state}","closed":{{"start":0}}}}"#);
+            TypedValue::new(WINDOWS_TYPENAME, json.into_bytes())
+        };
+        let ended = Ended { name: "1-2".to_owned(), waiting: vec![window("hours")], ..Ended::default() };
+        let action = Action::Rename { to: "slots".to_owned(), replace: false };
+        let migration = Migration { function_type: "a/f".to_owned(), name: Some("hours".to_owned()), action };
+
+        let changed = MigrationPlan::new(&migration).unwrap().change_ended(&ended.encode(), "hours").unwrap();
+        let (changed, _) = Ended::decode(&changed).unwrap();
+        let json: serde_json::Value = serde_json::from_slice(changed.waiting[0].bytes()).unwrap();
+        assert_eq!(json["windows"], "slots");
+    }
+}

@@ -51,7 +51,11 @@ impl RemoteCalls {
         let recipient = RecipientKind::from_endpoint(config);
         if recipient == RecipientKind::Program {
             let value_bytes = context.config.limits.sizes.value_bytes;
-            extension.set_limits(StateLimits { value_bytes, states_bytes: limit });
+            extension.set_limits(StateLimits {
+                value_bytes,
+                states_bytes: limit,
+                features: context.features,
+            });
         }
 
         if batch.envelopes == 0 {

@@ -11,6 +11,7 @@ use fogfun_core::function::testing::MemoryState;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::DataFeatures;
 use fogfun_core::value::message::Message;
 use fogfun_http::egress::{self, OutgoingRequest, RequestOutcome, RequestReport};
 use fogfun_module::Module;
@@ -274,7 +275,7 @@ fn invoke_all(runtime: Runtime, messages: &[Message]) -> Effects {
             application,
         );
         let mut function = application.make_function(target.function_type()).unwrap();
-        function.invoke(&mut context.on_node(), argument).unwrap();
+        function.invoke(&mut context.on_node(DataFeatures::ALL), argument).unwrap();
         state.apply(&served.effects.mutations);
     }
     served.effects

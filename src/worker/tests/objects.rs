@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::TypedValue;
+use fogfun_core::admin::objects::{ExpectedValue, FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
-use fogfun_core::function::{Context, FunctionError, PersistedValue};
+use fogfun_core::function::{Context, FunctionError, PersistedValue, WINDOWS_TYPENAME};
+use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
 
 use super::bench::*;
 
@@ -180,4 +182,89 @@ fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
     bench.live();
     assert!(bench.calls.is_empty());
     assert_eq!(bench.workers[0].instances.held().envelopes, 0);
+}
+
+fn correction() -> AdminRequest {
+    let request = ObjectRequest::Correct { state: "n".to_owned(), text: None, expected: ExpectedValue::Any };
+    AdminRequest::Objects {
+        function_type: "program/a".to_owned(),
+        asks: vec![ObjectAsk { id: "x".to_owned(), request }],
+    }
+}
+
+/// Returns a bench in which a correction waits behind a call that has no answer, and behind another message.
+fn with_waiting_correction() -> Bench {
+    let mut bench = bench(&Ear::default());
+    for text in ["first", "second"] {
+        bench.send(&address("program/a", "x"), text);
+        bench.live();
+    }
+    assert_eq!(bench.ask("x", correction()), None);
+    bench.live();
+    bench
+}
+
+/// Lets the call in flight fail, and returns the request of the next call.
+fn next_request(bench: &mut Bench) -> String {
+    bench.end_call(|_| CallOutcome::Failed { failure: AttemptFailureKind::Declined, text: String::new() });
+    bench.live();
+    String::from_utf8_lossy(&bench.calls[0].1.body).into_owned()
+}
+
+#[test]
+fn a_correction_keeps_its_place_for_five_seconds_and_then_comes_first() {
+    let mut bench = with_waiting_correction();
+    bench.pass_time(Duration::from_secs(4));
+    assert!(next_request(&mut bench).contains("first"));
+
+    bench.pass_time(Duration::from_secs(2));
+    let request = next_request(&mut bench);
+    assert!(request.contains("fogfun.correct") && !request.contains("first"), "{request}");
+    assert_eq!(bench.answer(), None);
+}
+
+#[test]
+fn a_correction_without_an_answer_is_withdrawn_after_twenty_seconds_or_when_it_is_cancelled() {
+    for (seconds, is_cancelled) in [(0, true), (6, true), (6, false)] {
+        let mut bench = with_waiting_correction();
+        bench.pass_time(Duration::from_secs(seconds));
+        bench.live();
+        if is_cancelled {
+            let cancel =
+                AdminRequest::CorrectionCancel { function_type: "program/a".to_owned(), id: "x".to_owned() };
+            bench.ask_worker(0, cancel);
+        } else {
+            bench.pass_time(Duration::from_secs(15));
+        }
+        bench.live();
+
+        let mut replies = std::iter::from_fn(|| bench.answer());
+        let why =
+            answer_of(replies.find(|reply| matches!(reply, AdminReply::Objects { .. }))).unanswered.unwrap();
+        assert!(why.contains(if is_cancelled { "cancelled" } else { "within 20 s" }), "{why}");
+
+        bench.calls.clear();
+        bench.restart(1);
+        bench.live();
+        assert!(!next_request(&mut bench).contains("fogfun.correct"));
+        assert_eq!(bench.status(0).messages_waiting, 2);
+    }
+}
+
+#[test]
+fn a_withdrawn_correction_hides_no_earlier_window_after_a_crash() {
+    let mut bench = bench(&Ear::default());
+    let window = TypedValue::new(WINDOWS_TYPENAME, br#"{"windows":"hours","closed":{}}"#.to_vec());
+    bench.send(&address("program/a", "x"), window);
+    assert_eq!(bench.ask("x", correction()), None);
+    for seconds in [6, 15] {
+        bench.live();
+        bench.pass_time(Duration::from_secs(seconds));
+    }
+    bench.live();
+
+    bench.calls.clear();
+    bench.restart(1);
+    bench.live();
+    assert!(next_request(&mut bench).contains("hours"));
 }

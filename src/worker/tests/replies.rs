@@ -184,7 +184,16 @@ fn an_operators_removal_ends_the_wait_for_each_continuation() {
 
         bench.ask("x", removal);
         bench.live();
-        assert_eq!(heard(&mut bench), ["failed"; 120]);
+        assert_eq!(heard(&mut bench), ["failed"; 119]);
+
+        // The client of the ended object waits on, until that is deleted too.
+        let name = "_ended".to_owned();
+        bench.ask(
+            "x",
+            AdminRequest::StateDelete { function_type: "test/a".to_owned(), id: "x".to_owned(), name },
+        );
+        bench.live();
+        assert_eq!(heard(&mut bench), ["failed"]);
 
         bench.restart(1);
         for request in requests() {

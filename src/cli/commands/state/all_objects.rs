@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use fogfun_core::admin::objects::{Class, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::{count, shell_quoted};
-use fogfun_core::admin::{Action, AdminRequest, Migration};
+use fogfun_core::admin::{Action, AdminRequest, Migration, TimerEntry, ended};
 
 use super::objects::{ASKS_MAX, ask_objects};
 use super::{migrate, table};
@@ -32,9 +33,21 @@ pub(crate) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
         ids.extend(class.id.clone());
     }
     let ids = Vec::from_iter(ids);
+
+    let with_ended_objects = migrate::count_ids(&data, &function_type, Some(ended::STATE))?;
+    if with_ended_objects > 0 {
+        let delete =
+            format!("fogfun state delete {} {} --all-ids", shell_quoted(&function_type), ended::STATE);
+        print(&format!(
+            "stays: the ended objects of {}, which will still finish",
+            count(with_ended_objects, "id")
+        ));
+        print(&format!("to lose that work too: {}", with_data(&delete, &data)));
+    }
     if ids.is_empty() {
         warn_of_unknown_type(&data, &function_type);
-        let text = format!("not found: no id of {function_type} has a state or a timer");
+        let further = if with_ended_objects > 0 { "further " } else { "" };
+        let text = format!("not found: no id of {function_type} has a {further}state or a timer");
         return Err(ask::whole(&lacks, Failure(Exit::NotFound, text))?);
     }
 
@@ -67,7 +80,7 @@ pub(crate) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
     ask::whole(&lacks, Exit::Done)
 }
 
-/// Returns the ids that have a state, or a timer that they have set for themselves.
+/// Returns the ids whose present object has a state, or a timer that it has set for itself.
 fn ids_of(data: &Path, function_type: &str) -> Result<(BTreeSet<String>, ask::ReplyCaveats), Failure> {
     let mut ids = BTreeSet::new();
     // Timers are read first, so the list also has an object whose timer fires meanwhile and stores a state.
@@ -75,7 +88,10 @@ fn ids_of(data: &Path, function_type: &str) -> Result<(BTreeSet<String>, ask::Re
     let mut after = None;
     loop {
         let page = timers::read(data, Some(function_type), None, after, TIMERS_IN_PAGE, &mut lacks)?;
-        let own = page.timers.into_iter().filter(|it| it.is_own());
+        // A timeout may be that of an ended object. Otherwise its object has a state too.
+        let is_timeout =
+            |timer: &TimerEntry| timer.token.as_ref().is_some_and(|it| it.starts_with(TOKEN_PREFIX));
+        let own = page.timers.into_iter().filter(|it| it.is_own() && !is_timeout(it));
         ids.extend(own.map(|timer| timer.id));
         after = page.next;
         if after.is_none() {

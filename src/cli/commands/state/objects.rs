@@ -5,12 +5,14 @@
 
 use std::path::Path;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::table::{cell_of, direct_reset_of, naive_time, reset_of};
+use fogfun_core::admin::ended::{self, Ended};
 use fogfun_core::admin::objects::{
-    Class, CorrectedValues, ExpectedValue, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest,
+    Class, CorrectedValues, ExpectedValue, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest, not_corrected,
 };
 use fogfun_core::admin::questions::TOKEN_PREFIX;
-use fogfun_core::admin::wording::count;
+use fogfun_core::admin::wording::{count, shell_quoted};
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, DeadLetterFilter, DeadLetterKind, StateEntry, StateFilter,
     TimerEntry,
@@ -20,6 +22,7 @@ use crate::cli::commands::timers;
 use crate::cli::display::decode;
 use crate::cli::node::addresses::{class_of, warn_of_unknown_type};
 use crate::cli::node::ask;
+use crate::cli::node::data::with_data;
 use crate::cli::{Exit, Failure, print, print_error};
 
 /// Sends requests to objects of one function type, and returns their answers in any order.
@@ -66,8 +69,8 @@ fn states_of(data: &Path, [function_type, id]: [&str; 2]) -> Result<Vec<StateEnt
     }
 }
 
-/// Asks the object to set a field. If the object does not answer, returns the reason, and the caller must
-/// edit the state directly.
+/// Asks the object to set a field. If no object runs, returns the reason, and the caller must edit the state
+/// directly.
 pub(crate) fn correct(
     data: &Path,
     address: [&str; 2],
@@ -79,6 +82,9 @@ pub(crate) fn correct(
     let answer = ask_object(data, address, request)?;
     if let Some(error) = answer.error {
         return Err(Failure::usage(error));
+    }
+    if let Some(why) = answer.unanswered.as_ref().filter(|_| !answer.has_no_object) {
+        return Err(not_corrected(why).into());
     }
     if answer.unanswered.is_some() {
         let stored = entry_of(data, address, field)?;
@@ -141,14 +147,18 @@ pub(crate) fn reset(data: &Path, address: [&str; 2], field: &Field) -> Result<Ex
     Ok(Exit::Done)
 }
 
-fn entry_of(
+fn entry_of(data: &Path, address: [&str; 2], field: &Field) -> Result<Option<StateEntry>, Failure> {
+    entry_named(data, address, &field.state)
+}
+
+fn entry_named(
     data: &Path,
     [function_type, id]: [&str; 2],
-    field: &Field,
+    name: &str,
 ) -> Result<Option<StateEntry>, Failure> {
     let function_type = function_type.to_owned();
     let id = id.to_owned();
-    let get = AdminRequest::StateGet { function_type, id, name: field.state.clone() };
+    let get = AdminRequest::StateGet { function_type, id, name: name.to_owned() };
     match ask::reply(data, &get)? {
         AdminReply::State { entries, .. } => Ok(entries.into_iter().next()),
         _ => Err(ask::unexpected()),
@@ -163,6 +173,12 @@ pub(crate) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     if preview.is_empty() {
         warn_of_unknown_type(data, function_type);
         let mut text = format!("not found: {function_type}/{id} has no state and no timer");
+        if !preview.ended.is_empty() {
+            text = format!(
+                "not found: {function_type}/{id} has only {}",
+                describe_ended(data, address, &preview.ended)
+            );
+        }
         // An earlier removal that deleted the states directly may have left the object's retained topics.
         if yes && !preview.topics.is_empty() {
             let answer = ask_object(data, address, ObjectRequest::Remove {})?;
@@ -201,17 +217,34 @@ pub(crate) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     Ok(Exit::Done)
 }
 
+fn ended_objects(data: &Path, [function_type, id]: [&str; 2]) -> Result<Vec<Ended>, Failure> {
+    let entry = entry_named(data, [function_type, id], ended::STATE)?;
+    let content = entry.and_then(|entry| BASE64_STANDARD.decode(entry.value.bytes).ok());
+    Ok(ended::objects(&content.unwrap_or_default()).collect())
+}
+
+fn describe_ended(data: &Path, [function_type, id]: [&str; 2], objects: &[Ended]) -> String {
+    let objects = count(objects.iter().filter(|it| !it.name.is_empty()).count() as u64, "ended object");
+    let delete =
+        format!("fogfun state delete {} {} {}", shell_quoted(function_type), shell_quoted(id), ended::STATE);
+    format!("{objects}, which will still finish. To lose that work too: {}", with_data(&delete, data))
+}
+
 struct RemovalPreview {
     states: Vec<String>,
     timers: Vec<String>,
     topics: Vec<String>,
     staying: Vec<String>,
+    /// The ended objects of the id, which stay too.
+    ended: Vec<Ended>,
 }
 
 impl RemovalPreview {
     fn read(data: &Path, [function_type, id]: [&str; 2], class: Option<&Class>) -> Result<Self, Failure> {
         let mut lacks = ask::ReplyCaveats::default();
-        let entries = states_of(data, [function_type, id])?;
+        let mut entries = states_of(data, [function_type, id])?;
+        entries.retain(|entry| entry.name != ended::STATE);
+        let ended = ended_objects(data, [function_type, id])?;
         let name = |entry: &StateEntry| {
             class.and_then(|it| it.field(&entry.name)).map_or(&entry.name, |it| &it.name).clone()
         };
@@ -219,7 +252,8 @@ impl RemovalPreview {
         states.dedup();
 
         let pending = timers::read(data, Some(function_type), Some(id), None, LISTED_MAX, &mut lacks)?.timers;
-        let (own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(TimerEntry::is_own);
+        let (mut own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(TimerEntry::is_own);
+        own.retain(|timer| !ended.iter().any(|object| object.has_timeout(timer.token.as_deref())));
         let filled =
             |topics: &[String]| topics.iter().map(|topic| topic.replace("{id}", id)).collect::<Vec<_>>();
         let other_topics = class.map(|class| filled(&class.other_topics)).unwrap_or_default();
@@ -231,6 +265,9 @@ impl RemovalPreview {
                 .iter()
                 .map(|timer| format!("a timer of {}, which will call this object again", timer.caller)),
         );
+        if !ended.is_empty() {
+            staying.push(describe_ended(data, [function_type, id], &ended));
+        }
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
             staying.push("its requests that still await an answer, which may still be sent".to_owned());
         }
@@ -260,6 +297,7 @@ impl RemovalPreview {
             timers: own.iter().map(|timer| decode::show_message(&timer.value)).collect(),
             topics: class.map(|class| filled(&class.own_topics)).unwrap_or_default(),
             staying,
+            ended,
         })
     }
 

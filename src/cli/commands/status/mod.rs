@@ -187,6 +187,7 @@ fn rows(status: &Status, is_running: bool) -> Vec<(&'static str, String)> {
     rows.splice(3..3, oldest(status).iter().flat_map(|words| wrapped_row("Oldest", words)));
     rows.splice(2..2, describe_skips(status).iter().flat_map(|words| wrapped_row("Skipped", words)));
     rows.extend(describe_reuses(status).iter().flat_map(|words| wrapped_row("Kept", words)));
+    rows.extend(describe_ended_timers(status).iter().flat_map(|words| wrapped_row("Kept", words)));
     rows.extend(summarise_processes(node).iter().flat_map(|words| wrapped_row("Processes", words)));
     rows.extend(summarise_replicas(node).map(|words| ("Replicas", words)));
     rows.extend(node.journal.as_ref().map(|journal| ("Journal", journal_words(journal))));
@@ -310,6 +311,13 @@ fn describe_reuses(status: &Status) -> Option<String> {
     let letters = letters_of(status, kind);
     let repeats = count(letters, "probable repeat");
     (letters > 0).then(|| format!("{repeats} with another payload: `fogfun dlq list --reason {kind}`"))
+}
+
+fn describe_ended_timers(status: &Status) -> Option<String> {
+    let kind = DeadLetterKind::EndedTimer;
+    let letters = letters_of(status, kind);
+    let timers = count(letters, "timer");
+    (letters > 0).then(|| format!("{timers} of ended objects: `fogfun dlq list --reason {kind}`"))
 }
 
 fn letters_of(status: &Status, kind: DeadLetterKind) -> u64 {

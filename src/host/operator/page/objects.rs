@@ -5,8 +5,8 @@
 use fogfun_advice::table::{direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{
-    CorrectedValues, Declarations, ExpectedValue, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest,
-    OperatorCall,
+    CorrectedValues, Declarations, ExpectedValue, Field, ObjectAnswer, ObjectAsk, ObjectRequest,
+    OperatorCall, not_corrected,
 };
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
 use fogfun_http::server::request::ErrorResponse;
@@ -53,7 +53,9 @@ impl PageState {
         if !is_expected(value.as_ref()) {
             return Ok(conflict(value.as_ref()));
         }
-        let Some(field) = field else { return self.set_directly(place, None, change, stored).await };
+        if field.is_none() {
+            return self.set_directly(place, change, stored).await;
+        }
 
         // Have the object check the old value too, because it may have changed since it was read above.
         let expected = match value {
@@ -64,50 +66,16 @@ impl PageState {
         let request =
             ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
         let answer = self.ask_object(&place.function_type, &place.id, request).await?;
-        let Some(why) = answer.unanswered else { return corrected(answer) };
-
-        // The object may have handled other messages while the request waited.
-        let stored = self.stored(place).await?;
-        let value = held(stored.as_ref(), Some(field));
-        if !is_expected(value.as_ref()) {
-            return Ok(conflict(value.as_ref()));
+        match &answer.unanswered {
+            Some(why) => Err(ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, not_corrected(why))),
+            None => corrected(answer),
         }
-        let (status, mut body) = self.set_field_directly(place, field, change, stored).await?;
-        if status.is_success() {
-            body["warning"] = field.unchecked(&place.id, &why).into();
-        }
-        Ok((status, body))
     }
 
-    async fn set_field_directly(
-        &self,
-        place: &StateAddress,
-        field: &Field,
-        change: StateChange,
-        stored: Option<AdminValue>,
-    ) -> Result<Answer, ErrorResponse> {
-        // A `None` that is the default is never stored.
-        let has_choices = matches!(field.kind, Kind::Bool | Kind::Choice | Kind::Enum);
-        let is_none = change.text.as_ref().is_none_or(|text| has_choices && text == "null");
-        if is_none && field.default.is_none() {
-            return match self.ask(place.delete()).await? {
-                AdminReply::Error { text } => Err(bad(text)),
-                // A deletion does not report what it has removed.
-                _ => Ok((StatusCode::OK, json!({ "now": null }))),
-            };
-        }
-
-        if let Some(text) = &change.text {
-            field.check_text(text).map_err(bad)?;
-        }
-        let change = StateChange { typename: Some(field.typename.clone()), ..change };
-        self.set_directly(place, Some(field), change, stored).await
-    }
-
+    /// Writes a state that no class declares.
     async fn set_directly(
         &self,
         place: &StateAddress,
-        field: Option<&Field>,
         change: StateChange,
         stored: Option<AdminValue>,
     ) -> Result<Answer, ErrorResponse> {
@@ -117,8 +85,7 @@ impl PageState {
                 place.name
             )));
         };
-        // A field that allows `None` and has another default is stored as JSON.
-        let text = change.text.as_deref().unwrap_or("null");
+        let text = change.text.as_deref().unwrap_or_default();
         let value = AdminValue::read(text, &typename).map_err(|error| bad(error.to_string()))?;
         let request = AdminRequest::StateSet {
             function_type: place.function_type.clone(),
@@ -129,13 +96,13 @@ impl PageState {
         };
         match self.ask(request).await? {
             AdminReply::State { entries, .. } => {
-                let before = held(entries.first().map(|entry| &entry.value), field);
+                let before = entries.first().map(|entry| entry.value.clone());
                 Ok(changed(&CorrectedValues { before, after: Some(value) }))
             }
             AdminReply::Error { text } => {
                 let now = self.stored(place).await?;
                 if !change.was.is_any() && now != stored {
-                    Ok(conflict(held(now.as_ref(), field).as_ref()))
+                    Ok(conflict(now.as_ref()))
                 } else {
                     Err(bad(text))
                 }

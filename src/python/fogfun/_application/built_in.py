@@ -11,8 +11,9 @@ from typing import Any, Callable
 
 from statefun.request_reply_v3 import DelayedMessage
 
-from .._calls.context import ENDED, FORGET, CallContext
+from .._calls.context import END, FORGET, CallContext
 from .._calls.effects import Effect, encode_record, encode_timer
+from .._calls.ended import stored_objects
 from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.operator_texts import assign_text, check_text
@@ -144,8 +145,8 @@ class BuiltInCall:
                 self._field(state).announce(self._instance, replaced)
 
     def _remove(self) -> None:
-        forget(self._members, self._context, FORGET)
-        self._context.written[ENDED] = None
+        """The ended objects of the id are earlier sessions, which finish by themselves."""
+        forget(self._members, self._context, END if stored_objects(self._context) else FORGET)
 
     def _field(self, state: str) -> StoredField:
         """An error from here on is about this field."""

@@ -3,12 +3,14 @@
     forget() ─▶ open questions ─▶ the shortest windows ─▶ their questions ─▶ … ─▶ `on_forget` ─▶ gone
 
 Each closed window is a step, which travels as a message with a copy of the fields. A marker behind it begins
-the next step, so a dead letter holds nothing up. docs/internals/protocols/endings.md has the schedules, and
-src/objects/endings.rs is the twin.
+the next step, so its dead letter holds nothing up. An object that is too large for `_ended` ends in place,
+and frees the id last. docs/internals/protocols/endings.md has the schedules, and src/objects/endings.rs is
+the twin.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import zlib
 from contextlib import suppress
 from typing import Any, Callable
@@ -16,17 +18,40 @@ from typing import Any, Callable
 from statefun import Message
 
 from .._calls.context import END, ENDED, FORGET, CallContext
-from .._calls.effects import Effect, encode_message, encoded
-from .._calls.ended import Ended, decode, enter, enter_new, stored_objects, time_of, with_note
-from .._calls.errors import Reject
+from .._calls.effects import Effect, encode_message
+from .._calls.ended import (
+    Ended,
+    Entered,
+    decode,
+    each_object,
+    enter,
+    enter_new,
+    is_ending_in_place,
+    states_of,
+    stored_objects,
+    time_of,
+    with_note,
+)
+from .._calls.errors import Reject, Skipped
 from .._classes.members import Members
-from .._questions.asking import CONTINUATION, TOKEN_PREFIX
+from .._questions.answers import ANSWER
+from .._questions.asking import CONTINUATION, TIMEOUT
 from .._questions.carried import open_tickets
 from .._questions.open_questions import QUESTIONS
-from .._values.typed import CONTENT, ENDED_TYPE, HAS_VALUE, TYPENAME, WINDOWS_MESSAGE, LazyMessage, Value
-from .._values.wire import fields
+from .._questions.owners import has_open_questions, is_held
+from .._values.json import read_json
+from .._values.typed import (
+    CONTENT,
+    ENDED_TYPE,
+    TYPENAME,
+    WINDOWS_MESSAGE,
+    LazyMessage,
+    Value,
+    ValueParts,
+)
 from .._windows import handle_windows_message, removal_delay
-from .built_in import clearing, forget
+from .built_in import forget
+from .ended_effects import drop_effects_on_id, timer_reason
 
 # In how many calls an ended object may ask. Chosen: enough for a chain of lookups behind each open question
 # and each window, and for reading many pages.
@@ -34,9 +59,11 @@ _ASKS = 100
 _ASKS_PER_MESSAGE = 10
 # The room that `_ended` keeps for its note, and for the role of a message.
 _SPARE_BYTES = 200
+# What an object's line of JSON needs beside the list of its values.
+_HEAD_BYTES = 150
 
-# The numbers of these effects in a reply.
-_TIMER, _RECORD = 3, 4
+# The messages that find an ended object by themselves.
+_OF_ENDED = frozenset({ENDED_TYPE, ANSWER, TIMEOUT, CONTINUATION})
 
 
 def handle_removal(members: Members, instance: Any, call: dict[str, Any]) -> None:
@@ -48,19 +75,22 @@ def handle_removal(members: Members, instance: Any, call: dict[str, Any]) -> Non
         instance.forget()
 
 
-def handle_ended(
-    members: Members, context: CallContext, run: Callable[..., Any], continue_: Callable[[Any], Any]
-) -> Any:
-    """Handles a message of an ended object. `run` calls a method, and `continue_` takes a continuation."""
+def handle_ended(members: Members, context: CallContext, run: Callable[..., Any]) -> Any:
+    """Handles a message of an ended object. `run` is the dispatcher's `handle`."""
     sent, _ = decode(context.argument[CONTENT])
+    if sent.letter:
+        # A node makes the dead letter itself.
+        if sent.letter["is_quiet"]:
+            return Skipped(sent.letter["reason"])
+        raise Reject(sent.letter["reason"])
+
     role, sent.role = sent.role, ""
     if not role:
         enter_new(context, sent)
-        if sent.waiting or sent.questions() or not sent.calls_last or _has_turns(members, sent):
+        if sent.waiting or _awaits_answers(sent) or not sent.calls_last or _has_turns(members, sent):
             return None
         sent.calls_last = False
-        method = members.last_method
-        return run(context, None, lambda instance, _: method.function(instance)) if method else None
+        return _run_last_method(members, context, run)
 
     ended = enter(context, lambda it: it.name == sent.name)
     if role == "marker":
@@ -68,13 +98,36 @@ def handle_ended(
             ended.awaits = ""
         return None
 
+    if not ended and sent.in_place:
+        raise Reject(
+            "this object has ended, and was too large to leave a copy of its fields. Enter the result by"
+            " hand, and drop this dead letter"
+        )
+    if not sent.waiting:
+        return _run_last_method(members, context, run)
+
     context.argument = sent.waiting.pop()
     if not ended:
         # This is a dead letter that has outlasted its object.
         enter_new(context, sent)
-    if context.argument[TYPENAME] == CONTINUATION:
-        return continue_(context)
-    return handle_windows_message(list(members.windows.values()), context, context.new_message(), None)
+    if context.argument[TYPENAME] == WINDOWS_MESSAGE:
+        return handle_windows_message(list(members.windows.values()), context, context.new_message(), None)
+    return run(context)
+
+
+def _run_last_method(members: Members, context: CallContext, run: Callable[..., Any]) -> Any:
+    method = members.last_method
+    context.ended.needs_timers = True
+    return run(context, None, lambda instance, _: method.function(instance)) if method else None
+
+
+def check_id_is_free(context: CallContext) -> None:
+    """Keeps a message from joining an object that ends in place. It can come only while that has asked."""
+    if not context.ended and context.argument[TYPENAME] not in _OF_ENDED and is_ending_in_place(context):
+        raise Reject(
+            "the previous object of this id is too large to make room, and still waits for an answer. Retry"
+            " this dead letter when that has come. To avoid this, empty large fields before `forget()`"
+        )
 
 
 def finish_ending(members: Members, context: CallContext) -> None:
@@ -91,8 +144,10 @@ def finish_ending(members: Members, context: CallContext) -> None:
 
 def _begin(members: Members, context: CallContext) -> None:
     others = stored_objects(context)
-    ended = Ended("", _states_of(context), _take_own_messages(context))
-    checksum = zlib.crc32(ended.encode(), zlib.crc32(others))
+    ended = Ended("", states_of(context), _take_own_messages(context))
+    content = ended.encode()
+    checksum = zlib.crc32(content, zlib.crc32(others))
+    ended.in_place = context.node_takes_whole_endings and not _fits(context, len(content) + _HEAD_BYTES)
     ended.name = f"{round(context.unix_seconds * 1e6):x}-{checksum:x}"
     ended.calls_last = bool(members.last_method and ended.states)
     # A repeated end must not clear what the `on_forget` of the first one has published.
@@ -102,23 +157,37 @@ def _begin(members: Members, context: CallContext) -> None:
     follows_windows = not context.node_takes_window_stop and any(map(ended.states.get, members.windows))
     objects = _advance(members, context, ended, others, b"", follows_windows=follows_windows)
     forget(members, context, END if objects else FORGET, clears_plain=not is_repeat)
+    if ended.in_place:
+        # The node deletes each state that this call does not write.
+        context.written.update(ended.states)
     if objects != others:
         context.written[ENDED] = (ENDED_TYPE, True, objects)
 
 
 def _leave(members: Members, context: CallContext) -> None:
-    ended, before, after, live_states = context.ended
-    ended.states = _states_of(context)
+    entered: Entered = context.ended
+    ended = entered.object
+    ended.states = states_of(context)
     ended.waiting += _take_own_messages(context)
-    context.states_before = live_states
+    context.states_before = entered.live_states
     context.written = {}
-    _drop_effects_on_id(members, context, ended)
 
-    if _has_come_back(context, ended) and ended.questions():
+    timers = drop_effects_on_id(members, context, ended)
+    for timer in () if context.waits_for_upgrade else timers:
+        letter = {"reason": timer_reason(timer), "is_quiet": not entered.needs_timers}
+        _send(context, dataclasses.replace(_step(members, ended, [timer]), letter=letter))
+
+    before = entered.before
+    if _has_come_back(context, ended) and _awaits_answers(ended):
         before = with_note(before, -1, _times(ended))
-    objects = _advance(members, context, ended, before, after)
+    objects = _advance(members, context, ended, before, entered.after)
     if objects != stored_objects(context):
         context.written[ENDED] = (ENDED_TYPE, True, objects) if objects else None
+
+    if ended.in_place:
+        stored = states_of(context)
+        changed = (name for name in context.state_names if ended.states.get(name) != stored.get(name))
+        context.written.update({name: ended.states.get(name) for name in changed})
 
 
 def _advance(
@@ -132,26 +201,47 @@ def _advance(
 ) -> bytes:
     """Begins the object's next step, if it can. Returns the new content of `_ended`."""
     is_idle = not ended.awaits and not follows_windows
-    while is_idle and not ended.waiting and not ended.questions() and _has_turns(members, ended):
+    may_go_on = is_idle and not _awaits_answers(ended)
+    while may_go_on and not ended.waiting and _has_turns(members, ended):
         _close_windows(members, ended)
 
-    if is_idle and not ended.waiting and not ended.questions():
+    has_last_step = ended.in_place and ended.calls_last
+    if may_go_on and not ended.waiting and not has_last_step:
         if ended.calls_last:
             ended.asks_left = _ASKS
             _send(context, ended)
+        ended.states = {}
         return before + after
 
-    if not _fits(context, len(before) + len(ended.encode()) + len(after)):
-        return _send_away(context, ended, before + after)
+    size = len(ended.encode())
+    if not _fits(context, len(before) + size + len(after)):
+        before = _make_room(context, ended, before + after, size)
+        after = b""
+        if not _fits(context, len(before) + size):
+            return _send_away(context, ended, before)
 
     if is_idle and ended.waiting:
-        copy = {name: it for name, it in ended.states.items() if name not in members.windows}
-        copy.pop(QUESTIONS.name, None)
-        _send(context, Ended(ended.name, copy, [ended.waiting.pop(0)], asks_left=_ASKS, role="step"))
+        _send(context, _step(members, ended, [ended.waiting.pop(0)]))
+        _send_marker(context, ended, "step")
+    elif may_go_on:
+        # The object ends in place, so `on_forget` is a step too.
+        ended.calls_last = False
+        ended.asks_left = _ASKS
+        _send(context, _step(members, ended, []))
         _send_marker(context, ended, "step")
     elif follows_windows:
         _send_marker(context, ended, "windows")
     return before + ended.encode() + after
+
+
+def _awaits_answers(ended: Ended) -> bool:
+    """An object in place waits for no dead letter, because it keeps its id meanwhile."""
+    return has_open_questions(ended.questions()) or (is_held(ended.questions()) and not ended.in_place)
+
+
+def _step(members: Members, ended: Ended, waiting: list[ValueParts]) -> Ended:
+    copy = {name: it for name, it in ended.states.items() if name not in (*members.windows, QUESTIONS.name)}
+    return Ended(ended.name, copy, waiting, asks_left=_ASKS, role="step", in_place=ended.in_place)
 
 
 def _has_turns(members: Members, ended: Ended) -> bool:
@@ -169,16 +259,34 @@ def _close_windows(members: Members, ended: Ended) -> None:
     ended.asks_left = max(ended.asks_left, _ASKS + _ASKS_PER_MESSAGE * len(ended.waiting))
 
 
+def _make_room(context: CallContext, ended: Ended, others: bytes, size: int) -> bytes:
+    """Sends away the oldest objects that wait for a dead letter, until `size` more bytes fit."""
+    if _has_come_back(context, ended) or not _fits(context, size):
+        return others
+
+    while not _fits(context, len(others) + size):
+        found = next((it for it in each_object(others) if is_held(it[0].questions())), None)
+        if not found:
+            break
+        held, start, end = found
+        others = _leave_as_message(context, held, others[:start] + others[end:])
+    return others
+
+
 def _send_away(context: CallContext, ended: Ended, others: bytes) -> bytes:
     """Lets an object for which `_ended` has no room become a dead letter."""
-    if _has_come_back(context, ended):
+    if ended.in_place or _has_come_back(context, ended):
         raise Reject(
             "too many ended objects of this id wait at once. Retry this dead letter when they have finished,"
             " and give each session its own id"
         )
+    return _leave_as_message(context, ended, others)
+
+
+def _leave_as_message(context: CallContext, ended: Ended, others: bytes) -> bytes:
     ended.awaits = ""
     _send(context, ended)
-    return with_note(others, 1, _times(ended)) if ended.questions() else others
+    return with_note(others, 1, _times(ended)) if _awaits_answers(ended) else others
 
 
 def _has_come_back(context: CallContext, ended: Ended) -> bool:
@@ -214,55 +322,21 @@ def _fits(context: CallContext, size: int) -> bool:
     return not context.limits or size + _SPARE_BYTES <= context.limits.value_bytes
 
 
-def _states_of(context: CallContext) -> dict[str, Any]:
-    stored = ((name, context.stored(name)) for name in sorted(context.state_names))
-    return {name: value for name, value in stored if value and value[HAS_VALUE]}
-
-
 def _take_own_messages(context: CallContext) -> list[Any]:
-    """Takes back the call's closed windows and failed continuations, which must run on the ended object."""
+    """Takes back the call's closed windows, and its failed continuations that do not name their object."""
     taken = []
     others: list[Effect] = []
     for effect in context.sent:
         sent = None if isinstance(effect, bytes) else effect[1]
-        if not isinstance(sent, Message) or sent.value_typename() not in (WINDOWS_MESSAGE, CONTINUATION):
-            others.append(effect)
-        elif sent.value_typename() == CONTINUATION or (sent.raw_value() or b"").endswith(b"}}"):
+        if isinstance(sent, Message) and _is_own_step(sent.value_typename(), sent.raw_value() or b""):
             taken.append((sent.value_typename(), True, sent.raw_value()))
+        elif not isinstance(sent, Message) or sent.value_typename() != WINDOWS_MESSAGE:
+            others.append(effect)
     context.sent[:] = others
     return taken
 
 
-def _drop_effects_on_id(members: Members, context: CallContext, ended: Ended) -> None:
-    """The id's own timers, the topics of its fields and its entities belong to the next object."""
-    own = context.address
-    of_fields = {field.output.id for field in members.fields.values() if field.output}
-    kept: list[Effect] = []
-    egresses = set()
-    has_asked = False
-    for effect in context.sent:
-        for number, content in fields(encoded(effect)):
-            parts = dict(fields(content))
-            if number == _RECORD:
-                egress = f"{parts[1].decode()}/{parts[2].decode()}"
-                egresses.add(egress)
-                if egress in of_fields:
-                    break
-            elif number == _TIMER:
-                token = parts.get(11, b"").decode()
-                target = [part.decode() for _, part in fields(parts.get(2, b""))]
-                if token.startswith(TOKEN_PREFIX):
-                    has_asked |= bool(target)
-                elif target == [own.namespace, own.name, own.id] or (
-                    not target and not token.startswith(f"{own.typename}>")
-                ):
-                    break
-        else:
-            kept.append(effect)
-
-    context.sent[:] = kept
-    ended.asks_left -= has_asked
-    if not _states_of(context):
-        # A result leaves, but must not bring the entity of a removed object back.
-        announced = [it for it in members.own_outputs(own.id) if it.entities() and it.id in egresses]
-        context.sent += [clearing(output) for output in announced if output.id not in of_fields]
+def _is_own_step(typename: str, content: bytes) -> bool:
+    if typename == CONTINUATION:
+        return "owner" not in read_json(content)
+    return typename == WINDOWS_MESSAGE and content.endswith(b"}}")

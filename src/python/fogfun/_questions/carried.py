@@ -23,7 +23,7 @@ from typing import Any
 
 from .._values.json import read_json
 from .._values.plain import state_json
-from .open_questions import OpenQuestions
+from .open_questions import FAILED_ENTRY, OpenQuestions
 
 CARRIED_BYTES_MAX = 4096
 """The largest continuation in a ticket. The node's limit on a ticket has room for it."""
@@ -77,10 +77,11 @@ def series_of(ticket: str) -> str:
 
 
 def open_tickets(stored: bytes) -> tuple[list[str], int]:
-    """Returns the stored tickets and the series in a state `_questions`, and how many questions they had."""
+    """Returns the tickets, series and owner in a state `_questions`, and how many questions it had."""
     questions = read_json(stored) if stored else {}
     all_series = questions.pop(_ENTRY)["then"]["args"] if _ENTRY in questions else []
-    names = [series["name"] for series in all_series]
+    owners = questions.pop(FAILED_ENTRY)["then"]["args"] if FAILED_ENTRY in questions else []
+    names = [it["name"] for it in all_series + owners]
     return [*questions, *names], len(questions) + sum(series["count"] for series in all_series)
 
 

@@ -26,7 +26,7 @@ class Effects:
     published: list[Published] = field(default_factory=list, compare=False, repr=False)
     """The records as pairs of topic and value. Each also has `topic`, `value`, `time` and `parameters`."""
     skipped: list[str] = field(default_factory=list, compare=False, repr=False)
-    """Why a method has skipped a record or a repeat, or dropped a late answer."""
+    """Why a record, a repeat, a late answer or the timer of an ended object was skipped."""
     asked: list[Published] = field(default_factory=list, compare=False, repr=False)
     """The questions to web services, as pairs of egress and value. `Harness.answer` answers them."""
 

@@ -669,8 +669,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # Like a node, it lets closed windows overtake, and takes carried continuations and short tickets.
-    fields += b"\x30\x01\x40\x01\x48\x01"
+    # Like a node, it lets closed windows overtake, takes carried continuations and short tickets, and has all features.
+    fields += b"\x30\x01\x40\x01\x48\x01\x60\x7f"
     return wire_field(b"\xc2\x3e", fields)
 
 

@@ -131,9 +131,9 @@ class Forms(unittest.TestCase):
         node.call("place_all", ["a"], "x")
         [sent] = node.answer(0, value=7).outgoing_messages
         then = {"method": "all_reserved", "args": ["x"]}
-        self.assertEqual(
-            content_of(sent.argument), {"then": then, "answers": [{"value": 7}], "is_list": True}
-        )
+        continuation = content_of(sent.argument)
+        self.assertEqual(continuation.pop("owner").keys(), {"name", "holds"})
+        self.assertEqual(continuation, {"then": then, "answers": [{"value": 7}], "is_list": True})
 
     def test_a_timer_tells_briefly_what_it_waits_for(self) -> None:
         no_body = ('pay", int,', 'pay", method="GET",')
@@ -248,7 +248,7 @@ class Rejections(unittest.TestCase):
             node.call("place", 2)
             ticket = node.tickets[-1] if kind == "answer" else node.tickets[-1].rpartition(".")[0]
             result = node.send(kind, {"rejection": "it has crashed", "ticket": ticket, "value": 2}, STOCK)
-            self.assertEqual((log_of(result), node.states["_questions"].has_value), ([], False))
+            self.assertEqual((log_of(result), list(content_of(node.states["_questions"]))), ([], ["failed"]))
 
             [sent] = result.outgoing_messages
             with self.assertRaisesRegex(Reject, "^it has crashed$"):

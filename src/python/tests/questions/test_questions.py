@@ -72,7 +72,9 @@ class Shop(Harness):
         return self._pass_on(timer.message, timer.sender)
 
     def open(self) -> dict[str, Any]:
-        return json.loads(self.state(*ORDER, "_questions") or "{}")
+        """The open questions, without the entry that counts failed continuations."""
+        entries = json.loads(self.state(*ORDER, "_questions") or "{}")
+        return {ticket: question for ticket, question in entries.items() if ticket != "failed"}
 
 
 class Schedules(unittest.TestCase):

@@ -8,34 +8,22 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import groupby
 from pathlib import Path
-from typing import Any, Iterator, NamedTuple
+from typing import Any, Iterator
 
 from fogfun import Late, Reject
 from fogfun._calls.headers import encode_headers
 from fogfun._values.typed import WINDOWS_MESSAGE, LazyMessage, Value
 from fogfun.testing import Harness
 
-from ..support import load
+from ..support import load, read_cases
 from .test_backlog import CHARGER, HOUR, START, ChargerNode, results
 
 ON_TOPIC = (
     "    def priced(",
     '    @on("in/{id}")\n    def reading(self, steps: str): self.run(steps=steps)\n\n    def priced(',
 )
+CASES = Path(__file__).with_name("cases.txt")
 CONTROLS = ("wait", "stall", "resume", "cut", "link")
-
-
-class Case(NamedTuple):
-    claim: str
-    events: list[str]
-    results: list[str]
-
-
-def read_cases() -> list[Case]:
-    text = Path(__file__).with_name("cases.txt").read_text()
-    lines = [line.strip() for line in text.splitlines() if line and not line.startswith("#")]
-    scripts = (line.split(" => ") for line in lines[1::2])
-    return [Case(claim, it[0].split("; "), it[1].split(", ")) for claim, it in zip(lines[::2], scripts)]
 
 
 def is_record(event: str) -> bool:
@@ -115,7 +103,7 @@ class ChargerHarness(Harness):
 
 class HarnessTest(unittest.TestCase):
     def test_each_case_has_its_results_live_and_as_a_backlog(self) -> None:
-        for case in read_cases():
+        for case in read_cases(CASES):
             for as_backlog in (False, True):
                 with self.subTest(case.claim, as_backlog=as_backlog):
                     self.assertEqual(ChargerHarness().play(case.events, as_backlog=as_backlog), case.results)
@@ -162,7 +150,7 @@ class NodeTest(ChargerNode):
     """The node's clock cannot be moved, so this runs the cases in which no time passes."""
 
     def test_each_case_has_its_results_live_and_as_a_backlog_through_a_kill(self) -> None:
-        cases = [case for case in read_cases() if all(map(is_record, case.events))]
+        cases = [case for case in read_cases(CASES) if all(map(is_record, case.events))]
         for number, case in enumerate(cases):
             for event in case.events:
                 self.post(f"charger/live{number}/run", steps=event)

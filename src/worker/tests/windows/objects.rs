@@ -167,6 +167,8 @@ impl ChargerNode {
                 Key::State { id: "desk", .. } => {}
                 Key::State { name, .. } => stored.push(format!("state {name} {value}")),
                 Key::Delayed { due_ms, .. } => stored.push(format!("timer {due_ms} {value}")),
+                // The method of a last window sets a timer, which becomes a quiet dead letter.
+                Key::DeadLetter { .. } if value.to_string().contains("ended-timer") => {}
                 Key::DeadLetter { .. } => stored.push(format!("dead letter {value}")),
                 _ => {}
             }

@@ -5,14 +5,9 @@ use fogfun_objects::prelude::*;
 
 use super::{ChargerNode, MINUTE, app};
 use crate::tests::bench::address;
+use crate::tests::case_tables::{Case, cases};
 
 const CASES: &str = include_str!("../../../../python/tests/windows/cases.txt");
-
-struct Case {
-    claim: &'static str,
-    events: Vec<&'static str>,
-    results: Vec<&'static str>,
-}
 
 /// How a node handles the records that arrive at the same time.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -21,15 +16,6 @@ enum Delivery {
     Backlog,
     /// As a backlog, with a crash after each call.
     ThroughCrashes,
-}
-
-fn cases() -> Vec<Case> {
-    let lines: Vec<_> = CASES.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let case = |lines: &[&'static str]| {
-        let (events, results) = lines[1].trim().split_once(" => ").unwrap();
-        Case { claim: lines[0], events: events.split("; ").collect(), results: results.split(", ").collect() }
-    };
-    lines.chunks(2).map(case).collect()
 }
 
 fn minutes_of(event: &str) -> Option<u32> {
@@ -101,7 +87,7 @@ impl ChargerNode {
 
 #[test]
 fn each_case_has_its_results_live_as_a_backlog_and_through_crashes() {
-    for Case { claim, events, results } in cases() {
+    for Case { claim, events, results } in cases(CASES) {
         for delivery in [Delivery::Live, Delivery::Backlog, Delivery::ThroughCrashes] {
             assert_eq!(ChargerNode::new().play(&events, delivery), results, "{claim}: {delivery:?}");
         }
@@ -112,7 +98,7 @@ fn each_case_has_its_results_live_as_a_backlog_and_through_crashes() {
 #[test]
 fn each_case_has_its_results_in_the_harness() {
     let is_possible = |case: &Case| !case.events.contains(&"cut") && !case.events.contains(&"stall");
-    for Case { claim, events, results } in cases().into_iter().filter(is_possible) {
+    for Case { claim, events, results } in cases(CASES).into_iter().filter(is_possible) {
         let mut harness = Harness::new(app()).unwrap();
         let mut published = Vec::new();
         let mut dead_letters = Vec::new();
