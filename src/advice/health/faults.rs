@@ -102,7 +102,8 @@ fn describe_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platfor
         FaultKind::DiskFull => (
             AlarmKind::DiskFull,
             format!("The disk of {name} is full"),
-            "Free some space on it. The board then catches up automatically.",
+            "Free some space on it, and the board catches up. If only its own data fills the disk, stop it and \
+             empty its data directory, so that it copies the state from the others.",
             None,
         ),
         FaultKind::ReadOnly => (

@@ -174,7 +174,13 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
     }
 
     fn pointed(&mut self, pointer: &str) -> Result<SmolStr, DecodeError> {
+        let record = self.record;
         match self.json()?.pointer(pointer) {
+            None if !pointer.is_ascii()
+                && let Some(key) = device_json::first_garbled_key(record.payload()) =>
+            {
+                Err(DecodeError::from_garbled_key(&key))
+            }
             None => Err(DecodeError::PointerMissing { pointer: pointer.to_owned() }),
             Some(serde_json::Value::String(text)) => Ok(text.into()),
             Some(serde_json::Value::Bool(truth)) => Ok(truth.to_smolstr()),

@@ -13,8 +13,8 @@ use embassy_time::{Duration, Instant};
 pub struct FunctionHealth {
     /// When a call last succeeded.
     answered: Option<Instant>,
-    /// When a call first failed after that.
-    failed: Option<Instant>,
+    /// When the first call began that has failed since then, and the hash of its address.
+    failed: Option<(Instant, u64)>,
     outage: Option<Outage>,
 }
 
@@ -34,9 +34,12 @@ impl FunctionHealth {
         self.outage.take().map(|outage| now - outage.since)
     }
 
-    /// Records a failed call, and returns for how long every call has failed.
-    pub fn failed(&mut self, now: Instant) -> Duration {
-        now - *self.failed.get_or_insert(now)
+    /// Records a failed call that began at `began`. Returns for how long every call has failed, unless the
+    /// first of them was for this address too.
+    pub fn failed(&mut self, now: Instant, began: Instant, address_hash: u64) -> Option<Duration> {
+        let began = self.answered.map_or(began, |answered| answered.max(began));
+        let (since, first_hash) = *self.failed.get_or_insert((began, address_hash));
+        (first_hash != address_hash).then(|| now - since)
     }
 
     /// Returns since when the function has been failing for all addresses, if it is.

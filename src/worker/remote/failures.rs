@@ -133,6 +133,7 @@ impl RemoteCalls {
             self.return_permit(context);
             return self.reject(context, failure.value());
         }
+        self.notice_outage(context, &failure);
 
         let batch = self.calls.batch(context.index);
         if self.types[batch.function.0].health.has_answered_since(batch.began) {
@@ -223,7 +224,6 @@ impl RemoteCalls {
             context.functions.counts(function).invocation_failures += 1;
         }
         let (policy, mut failed) = self.record_failure(context, failure.value());
-        self.notice_outage(context, &policy, failure.kind);
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
 
@@ -310,26 +310,23 @@ impl RemoteCalls {
     }
 
     /// Notes that the function fails for all addresses, once no call has succeeded for as long as the retries
-    /// of one message take. The attempts of many addresses wait for each other, so it may take minutes until
-    /// the first of them has used up its own. Until then, `status` would be silent and no standby would take
-    /// over.
-    fn notice_outage(
-        &mut self,
-        context: &mut CallContext<'_, impl BaseRead>,
-        policy: &EndpointConfig,
-        failure: AttemptFailureKind,
-    ) {
-        if !failure.has_response() || failure == AttemptFailureKind::TooLarge {
+    /// of one message take. The calls and probes of many addresses wait for each other, so it may take
+    /// minutes until one of them has used up its attempts. Until then, `status` would be silent and no
+    /// standby would take over.
+    fn notice_outage(&mut self, context: &mut CallContext<'_, impl BaseRead>, failure: &AttemptFailure) {
+        let batch = self.calls.batch(context.index);
+        let function = &mut self.types[batch.function.0];
+        if failure.kind != AttemptFailureKind::BadResponse || function.config.on_failure == OnFailure::Block {
             return;
         }
 
-        let retry = &policy.retry;
+        let retry = &function.config.retry;
         let retries_take =
             Backoff::configured(retry.backoff_first, retry.backoff_max).total(retry.attempts_max);
-        let function = self.calls.batch(context.index).function;
-        let has_lasted = self.types[function.0].health.failed(context.now) > retries_take;
-        if has_lasted && policy.on_failure != OnFailure::Block && self.others_fail(context) {
-            self.types[function.0].health.fails_for_all(context.now);
+        let failing_for = function.health.failed(context.now, batch.began, context.instance().hash);
+        if failing_for.is_some_and(|time| time > retries_take) {
+            function.health.fails_for_all(context.now);
+            function.last_failure = Some(Failure { traceback: None, ..failure.value() });
         }
     }
 

@@ -4,7 +4,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
 use fogfun_core::remote::url::{ServerAddress, without_query};
 
-use super::batch::CallProgress;
+use super::batch::{CallProgress, ProbePurpose};
 use super::{RemoteCalls, UrlBreaker};
 use crate::instances::{InstanceIndex, Instances};
 use crate::io::QUICK_CALL;
@@ -118,8 +118,10 @@ impl RemoteCalls {
     fn failing(&self, index: usize) -> Option<FailingFunction> {
         let function = &self.types[index];
         let since = function.health.fails_since()?;
-        let failed =
-            self.calls.iter().filter(|(_, batch)| batch.function.0 == index && batch.history.has_failed());
+        let has_failed = |batch: &CallProgress| {
+            batch.history.has_failed() || matches!(batch.probe, Some(ProbePurpose::CauseOf(_)))
+        };
+        let failed = self.calls.iter().filter(|(_, batch)| batch.function.0 == index && has_failed(batch));
         (failed.count() > usize::from(function.permits.quarantine.covers_all())).then(|| FailingFunction {
             function_type: function.name.to_string(),
             since_ms: since.as_millis(),

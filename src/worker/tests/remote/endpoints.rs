@@ -209,7 +209,7 @@ fn errors_of_a_whole_endpoint_are_no_errors_of_its_messages() {
 fn a_function_whose_calls_fail_slowly_is_soon_known_to_fail_for_every_id() {
     let mut bench = bench(&Ear::default(), 1);
     let mut endpoint = endpoint();
-    for id in 0..20 {
+    for id in 0..200 {
         bench.send(&address("remote/a", &id.to_string()), "bad");
     }
     bench.settle();
