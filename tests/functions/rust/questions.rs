@@ -218,7 +218,7 @@ fn p1_a_task_that_outlives_its_timeout_holds_up_the_next_and_its_result_is_dropp
 }
 
 #[test]
-fn a_continuation_that_rejects_keeps_what_it_has_cleaned_up_whether_or_not_a_client_waits() -> Result {
+fn a_continuation_that_refuses_keeps_what_it_has_cleaned_up_whether_or_not_a_client_waits() -> Result {
     #[derive(Default, State)]
     struct Cart {
         is_reserving: bool,
@@ -234,11 +234,11 @@ fn a_continuation_that_rejects_keeps_what_it_has_cleaned_up_whether_or_not_a_cli
         #[then]
         fn taken(&mut self, left: Answer<u32>) -> Result<u32> {
             self.is_reserving = false;
-            left.or_else(|failed| reject(failed.reason))
+            left.or_else(|failed| refuse(409, failed.reason))
         }
     }
     let mut harness = Harness::new(app().with::<Cart>())?;
-    assert_eq!(failure(harness.request("/shop/cart/1/add", "")), "the request is refused: sold out");
+    assert_eq!(failure(harness.request("/shop/cart/1/add", "")), "the request is refused with 409: sold out");
     assert!(!harness.object::<Cart>("1")?.is_reserving);
     harness.send(Cart::of("2").add())?;
     assert!(!harness.object::<Cart>("2")?.is_reserving);
