@@ -269,6 +269,24 @@ fn damage_costs_only_its_own_block() {
 }
 
 #[test]
+fn a_damaged_entry_that_the_writer_has_copied_is_reported() {
+    let whole = call(1, None, "x", "Reading", sends("y", "on", None));
+    let position = |text: &[u8]| whole.windows(text.len()).position(|it| it == text).unwrap();
+    // The writer reads an entry's address, but not the address of what it sends.
+    for text in [b"ax", b"ay"] {
+        let mut damaged = whole.clone();
+        damaged[position(text)] = b'A';
+        let data = Data::new();
+        let writer = begin(&data, BYTES_MAX, 1);
+        writer.append(&entries([reading(0), damaged].concat()));
+        writer.carry_out(WriterCommand::Close { is_last: true }).unwrap();
+
+        let found = search(&data, None, CallQuery::default());
+        assert_eq!(gaps(&found), [GapCause::Lost.text()]);
+    }
+}
+
+#[test]
 fn calls_that_cannot_be_stored_stay_in_bounded_memory() {
     for bytes_max in [0, 1_000] {
         let data = Data::new();
