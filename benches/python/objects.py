@@ -1,7 +1,7 @@
-"""Counts the instructions that a node needs for each record, with an object and with a handler in Rust.
+"""Counts the instructions that a node needs for each record, and measures its CPU time without callgrind.
 
-The counter of tests/applications/objects.rs runs under callgrind, behind the node's listener and with QoS 1.
-Only the main thread counts, which runs the listener, the function and the egress.
+The node is tests/applications/objects.rs, and gets its readings at the listener with QoS 1. It runs a counter
+in Rust, or the house of house.py, whose Python does not count.
 """
 
 from __future__ import annotations
@@ -14,9 +14,12 @@ import re
 import shutil
 import statistics
 import struct
+import sys
 from pathlib import Path
+from typing import NamedTuple
 
-from compare import LISTENER, await_line
+from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
+from house import CLASS, DEVICES, HEAD, Readings
 from load import WINDOW, Load
 from processes import Bed
 
@@ -38,48 +41,108 @@ spec: {{id: bench/mqtt, {BROKER}, topics: [{TOPIC}]}}
 kind: fogfun.mqtt.v1/egress
 spec: {{id: bench/out.id, {BROKER}, topic: "out/{{caller.id}}", format: text}}
 """
+HOUSE_CLASSES = 15
+CALLGRIND = [
+    "valgrind",
+    "--tool=callgrind",
+    "--instr-atstart=no",
+    "--separate-threads=yes",
+    "--callgrind-out-file=profile",
+]
+
+
+class Case(NamedTuple):
+    # The value of `OBJECTS`, which chooses the example's functions.
+    functions: str
+    module: str
+    records: int
+    at_once: int
+
+
+CASES = {
+    "handler": Case("handlers", OF_HANDLERS, 4 * WINDOW, WINDOW),
+    "object": Case("counter", "", 4 * WINDOW, WINDOW),
+    "lone": Case("counter", "", 300, 1),
+    "house": Case("none", APP, 4 * DEVICES, DEVICES),
+}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("objects", type=os.path.abspath, help="the example `objects`")
-    parser.add_argument("--records", type=int, default=4_000)
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--keep", type=Path, help="a folder for the profiles of callgrind")
     arguments = parser.parse_args()
-    medians = {}
-    for kind in ("handlers", "counter"):
-        counts = [measure(kind, arguments) for _ in range(arguments.rounds)]
-        medians[kind] = statistics.median(counts)
-        print(
-            f"{kind}: {medians[kind]:,.0f} instructions a record ({min(counts):,.0f} to {max(counts):,.0f})"
-        )
-    print(f"the object needs {medians['counter'] / medians['handlers']:.2f} times the instructions")
+    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
+    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+
+    print("| for each record | instructions of all threads | their range | of thread 0 | CPU time |")
+    print("|---" * 5 + "|")
+    for name in arguments.cases:
+        rounds = [count_instructions(name, arguments) for _ in range(arguments.rounds)]
+        totals = [sum(threads) for threads in rounds]
+        seconds = [measure_time(name, arguments) for _ in range(arguments.rounds)]
+        cells = [
+            f"{statistics.median(totals):,.0f}",
+            f"{min(totals):,.0f} to {max(totals):,.0f}",
+            f"{statistics.median(threads[0] for threads in rounds):,.0f}",
+            f"{statistics.median(seconds) * 1e6:.0f} µs",
+        ]
+        print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
-def measure(kind: str, arguments: argparse.Namespace) -> float:
+def count_instructions(name: str, arguments: argparse.Namespace) -> list[float]:
+    """Returns each thread's instructions for a record."""
+    case = CASES[name]
     with Bed() as bed:
-        port = bed.port()
-        bed.write("module.yaml", LISTENER % port + (OF_HANDLERS if kind == "handlers" else ""))
-        callgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes"]
-        callgrind.append("--callgrind-out-file=profile")
-        command = [arguments.objects, "run", "module.yaml", "--board", "generic", "--page", "off"]
-        node = bed.start(
-            "node", *callgrind, *command, env=os.environ | {"OBJECTS": kind}, preexec_fn=hide_auxv
-        )
-        await_line(bed, "node", "ready")
-        load = Load(port, b"21.5")
-        send(load, WINDOW)
-        bed.run("callgrind_control", "--instr=on", node.pid).check_returncode()
-        send(load, arguments.records)
-        bed.run("callgrind_control", "--dump", node.pid).check_returncode()
-        counted = sum(map(int, load.last_results.values()))
-        assert counted == load.sent, f"{load.sent} readings, but the counts add up to {counted}"
-        profile = bed.directory / "profile.1-01"
-        if arguments.keep:
-            shutil.copy(profile, arguments.keep / kind)
-        records: int = arguments.records
-        return int(re.findall(r"^totals: (\d+)", profile.read_text(), re.MULTILINE)[0]) / records
+        node, load = start(bed, case, [*CALLGRIND, arguments.objects])
+        flush_journal(bed, arguments.objects)
+        bed.run("callgrind_control", "--instr=on", node).check_returncode()
+        send(load, case.records, case.at_once)
+        flush_journal(bed, arguments.objects)
+        bed.run("callgrind_control", "--dump", node).check_returncode()
+
+        counts = []
+        for thread, profile in enumerate(sorted(bed.directory.glob("profile.1-*"))):
+            if arguments.keep:
+                shutil.copy(profile, arguments.keep / f"{name}-{thread}")
+            total = re.findall(r"^totals: (\d+)", profile.read_text(), re.MULTILINE)[0]
+            counts.append(int(total) / case.records)
+        return counts
+
+
+def flush_journal(bed: Bed, program: str) -> None:
+    """Lets the journal's thread write the calls that it still has in memory."""
+    (bed.directory / "calls").unlink(missing_ok=True)
+    bed.run(program, "replay", "--save", "calls").check_returncode()
+
+
+def measure_time(name: str, arguments: argparse.Namespace) -> float:
+    """Returns the node's CPU time for a record."""
+    case = CASES[name]
+    with Bed() as bed:
+        node, load = start(bed, case, [arguments.objects])
+        before = cpu_seconds([node])
+        send(load, case.records, case.at_once)
+        return (cpu_seconds([node]) - before) / case.records
+
+
+def start(bed: Bed, case: Case, program: list[str]) -> tuple[int, Load]:
+    """Returns the node's process and its client, when each id has had a reading."""
+    port = bed.port()
+    bed.write("module.yaml", LISTENER % port + case.module)
+    bed.write("app.py", HEAD + "".join(CLASS % {"kind": kind} for kind in range(HOUSE_CLASSES)))
+    command = [*program, "run", "module.yaml", "--board", "generic", "--page", "off"]
+    node = bed.start("node", *command, env=os.environ | {"OBJECTS": case.functions}, preexec_fn=hide_auxv)
+    await_line(bed, "node", "ready")
+    if case.module == APP:
+        await_line(bed, "node", "is serving")
+        return node.pid, Readings(port, HOUSE_CLASSES)
+
+    load = Load(port, b"21.5")
+    send(load, WINDOW, WINDOW)
+    return node.pid, load
 
 
 def hide_auxv() -> None:
@@ -103,10 +166,14 @@ def hide_auxv() -> None:
     assert libc.prctl(PR_SET_SECCOMP, SECCOMP_FILTER, program, 0, 0) == 0
 
 
-def send(load: Load, records: int) -> None:
-    for _ in range(records // WINDOW):
-        load.publish(WINDOW)
+def send(load: Load, records: int, at_once: int) -> None:
+    for _ in range(records // at_once):
+        load.publish(at_once)
         load.drain()
+
+    if not isinstance(load, Readings):
+        counted = sum(map(int, load.last_results.values()))
+        assert counted == load.sent, f"{load.sent} readings, but the counts add up to {counted}"
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ use fogfun_core::wiring::{FunctionBinding, Wiring as _};
 use fogfun_http::egress::{DeliveryCall, DeliveryOutcome, FunctionEgressConfig};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use smol::LocalExecutor;
 
 use crate::connections::driver::{ConnectorDriver, DriverContext};
@@ -104,7 +105,7 @@ pub(crate) async fn run_operation(
         catch_unwind(AssertUnwindSafe(|| operation.run(&argument)))
             .unwrap_or_else(|panic| Err(panicked(&*panic)))
     };
-    smol::unblock(run).await
+    unblock(run).await
 }
 
 fn outcome_of_operation(result: Result<TypedValue, FunctionError>) -> DeliveryOutcome {

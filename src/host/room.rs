@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fogfun_core::support::BoardRoom;
 use fogfun_disk::base::LmdbReader;
+use fogfun_process::unblock;
 use smol::{LocalExecutor, Timer};
 
 use crate::sensors;
@@ -24,7 +25,7 @@ impl RoomWatch {
             loop {
                 // The disk may hang, so another thread asks it.
                 let data = self.data.clone();
-                let storage_bytes = smol::unblock(move || sensors::storage_bytes(&data)).await;
+                let storage_bytes = unblock(move || sensors::storage_bytes(&data)).await;
                 // A file system without a fixed size, such as ramfs, reports no size and no free space.
                 let free_bytes = storage_bytes.filter(|[size, _]| *size > 0).map(|[_, free]| free);
                 let is_short = is_short_of_room(free_bytes, self.base.used_bytes().ok(), self.base_bytes);

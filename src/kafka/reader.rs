@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fogfun_core::connector::format::{PayloadFormat, PayloadReader, RECORD_TYPENAME};
 use fogfun_core::connector::{ConnectorConfig, LeftoverKeys, SessionCleanupPlan};
-use fogfun_core::limits::INGRESS_TOPICS_MAX;
+use fogfun_core::limits::KAFKA_TOPICS_MAX;
 use fogfun_core::state::key::{ConnectorKind, Key};
 use fogfun_document::error::ErrorCollector;
 use fogfun_document::fields::{self, MappingReader};
@@ -163,10 +163,10 @@ fn topics(node: &Yaml, errors: &mut ErrorCollector) -> Vec<TopicConfig> {
         return Vec::new();
     };
     let mut topics = Vec::<TopicConfig>::new();
-    if !(1..=INGRESS_TOPICS_MAX).contains(&nodes.len()) {
-        errors.add(node.place, format!("an ingress needs 1 to {INGRESS_TOPICS_MAX} topics"), None);
+    if !(1..=KAFKA_TOPICS_MAX).contains(&nodes.len()) {
+        errors.add(node.place, format!("an ingress needs 1 to {KAFKA_TOPICS_MAX} topics"), None);
     }
-    for node in nodes.iter().take(INGRESS_TOPICS_MAX) {
+    for node in nodes.iter().take(KAFKA_TOPICS_MAX) {
         let Some(topic) = topic(node, errors) else { continue };
         if topics.iter().any(|earlier| earlier.name == topic.name) {
             let message = format!(

@@ -185,7 +185,8 @@ fn every_key_means_what_it_says() {
                     id: IdSource::JsonPointer("/door".into()),
                     message_id: None,
                 },
-            ],
+            ]
+            .into(),
         },
     };
     assert_eq!(**ingress, expected);

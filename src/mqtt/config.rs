@@ -1,5 +1,6 @@
 //! The settings of MQTT sessions, built from `module.yaml`: brokers, subscriptions and published topics.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 pub use fogfun_core::connector::format::PayloadFormat;
@@ -9,6 +10,8 @@ use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
+
+use crate::routes::IngressTopics;
 
 /// The settings of the MQTT session of one ingress or egress.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,8 +73,9 @@ impl SessionConfig {
     }
 
     /// The topics of an ingress. An egress has none.
-    pub fn subscriptions(&self) -> &[Subscription] {
-        if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &[] }
+    pub fn subscriptions(&self) -> &IngressTopics {
+        static NONE: LazyLock<IngressTopics> = LazyLock::new(IngressTopics::default);
+        if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &NONE }
     }
 
     /// The QoS with which an entry of this ingress gets a record that was sent with `sent`. A broker lowers
@@ -196,7 +200,7 @@ pub enum Role {
     Ingress {
         /// The ingress's topics. Under MQTT 3.1.1, no two of their [filters](crate::routes::filters) overlap,
         /// except shared ones.
-        subscriptions: Vec<Subscription>,
+        subscriptions: IngressTopics,
     },
     Egress(EgressConfig),
 }

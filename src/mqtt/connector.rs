@@ -150,7 +150,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {
-        crate::routes::matching(self.subscriptions(), topic).next().map(|first| first.pattern.text.as_str())
+        self.subscriptions().matching(topic).next().map(|first| first.pattern.text.as_str())
     }
 
     fn addressees(&self, undecoded: &Envelope) -> Vec<Address> {

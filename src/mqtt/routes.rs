@@ -7,9 +7,96 @@
 //! identifier* of MQTT 5. A broker sends a copy of the record for each filter, or one copy with all
 //! identifiers. A copy goes only to the topics that its filters serve, so each topic gets the record once.
 
+use std::fmt;
+use std::ops::Deref;
+
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::{Qos, RetainedPolicy, Subscription, TopicPattern};
+use crate::listener::filter_tree::FilterTree;
+
+/// The topic entries of an ingress, in their order. Finding those of a record does not visit the others.
+#[derive(Clone, Default)]
+pub struct IngressTopics {
+    entries: Vec<Subscription>,
+    /// Has the index of each entry under its filter.
+    tree: FilterTree<()>,
+}
+
+impl IngressTopics {
+    /// Returns the entries whose MQTT filter matches a topic, each with its index. Their patterns may still
+    /// reject the topic.
+    pub(crate) fn with_filter_for(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (usize, &Subscription)> + use<'_> {
+        let mut found = Vec::new();
+        self.tree.find(name, &mut found);
+        found.sort_unstable();
+        let indices = found.into_iter().filter_map(|(index, ())| usize::try_from(index).ok());
+        indices.map(|index| (index, &self.entries[index]))
+    }
+
+    /// Whether a broker delivers this topic to the ingress.
+    pub(crate) fn has_filter_for(&self, name: &str) -> bool {
+        self.with_filter_for(name).next().is_some()
+    }
+
+    /// Returns the entries that get a record published on `name`. A record does not show whether it was
+    /// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that filter
+    /// get it; otherwise only unshared ones do.
+    pub fn matching(&self, name: &str) -> impl Iterator<Item = &Subscription> {
+        let mut first: Option<&TopicPattern> = None;
+        let topics = self.with_filter_for(name).map(|(_, topic)| topic);
+        topics.filter(move |topic| topic.pattern.matches(name)).filter(move |topic| match first {
+            Some(first) if first.is_shared() => topic.pattern.filter == first.filter,
+            Some(_) => !topic.pattern.is_shared(),
+            None => {
+                first = Some(&topic.pattern);
+                true
+            }
+        })
+    }
+}
+
+impl From<Vec<Subscription>> for IngressTopics {
+    fn from(entries: Vec<Subscription>) -> Self {
+        let mut tree = FilterTree::default();
+        for (index, entry) in (0..).zip(&entries) {
+            tree.insert(entry.pattern.unshared_filter(), index, ());
+        }
+        Self { entries, tree }
+    }
+}
+
+impl Deref for IngressTopics {
+    type Target = [Subscription];
+
+    fn deref(&self) -> &[Subscription] {
+        &self.entries
+    }
+}
+
+impl<'a> IntoIterator for &'a IngressTopics {
+    type Item = &'a Subscription;
+    type IntoIter = std::slice::Iter<'a, Subscription>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.entries.iter()
+    }
+}
+
+impl PartialEq for IngressTopics {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries == other.entries
+    }
+}
+
+impl fmt::Debug for IngressTopics {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.entries.fmt(formatter)
+    }
+}
 
 /// One subscription at the broker, which serves all of the ingress's topic entries that its filter covers.
 pub struct WidestFilter<'a> {
@@ -72,12 +159,10 @@ pub(crate) struct ReceivedCopy<'a> {
 }
 
 impl<'a> ReceivedCopy<'a> {
-    pub(crate) fn new(topics: &'a [Subscription], name: &str, identifiers: &'a [u32]) -> Self {
+    pub(crate) fn new(topics: &'a IngressTopics, name: &str, identifiers: &'a [u32]) -> Self {
         let mut filters = Vec::new();
         if !identifiers.is_empty() {
-            let is_match =
-                |topic: &Subscription| !topic.pattern.is_shared() && topic.pattern.filter_matches(name);
-            filters = widest(topics.iter().enumerate().filter(|(_, topic)| is_match(topic)));
+            filters = widest(topics.with_filter_for(name).filter(|(_, topic)| !topic.pattern.is_shared()));
             // If no current filter has one of these identifiers, the record was queued for a filter that has
             // since been replaced. Treat it as the only copy.
             if !filters.iter().any(|filter| identifiers.contains(&identifier_of(filter.pattern))) {
@@ -93,21 +178,6 @@ impl<'a> ReceivedCopy<'a> {
         let serving = self.filters.iter().find(|filter| filter.pattern.contains(&topic.pattern));
         serving.is_none_or(|filter| self.identifiers.contains(&identifier_of(filter.pattern)))
     }
-}
-
-/// Returns the ingress's topics that get a record published on `name`. A record does not show whether it was
-/// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that filter
-/// get it; otherwise only unshared ones do.
-pub fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Iterator<Item = &'a Subscription> {
-    let mut first: Option<&TopicPattern> = None;
-    topics.iter().filter(move |topic| topic.pattern.matches(name)).filter(move |topic| match first {
-        Some(first) if first.is_shared() => topic.pattern.filter == first.filter,
-        Some(_) => !topic.pattern.is_shared(),
-        None => {
-            first = Some(&topic.pattern);
-            true
-        }
-    })
 }
 
 impl Subscription {
@@ -129,7 +199,7 @@ mod tests {
     use super::*;
     use crate::config::{IdSource, PayloadFormat};
 
-    fn topics(patterns: &[impl AsRef<str>]) -> Vec<Subscription> {
+    fn topics(patterns: &[impl AsRef<str>]) -> IngressTopics {
         let topic = |pattern: &str| Subscription {
             pattern: TopicPattern::parse(pattern).unwrap(),
             qos: Qos::ExactlyOnce,
@@ -141,7 +211,7 @@ mod tests {
             id: IdSource::None,
             message_id: None,
         };
-        patterns.iter().map(|pattern| topic(pattern.as_ref())).collect()
+        patterns.iter().map(|pattern| topic(pattern.as_ref())).collect::<Vec<_>>().into()
     }
 
     #[test]
@@ -170,8 +240,8 @@ mod tests {
 
         #[test]
         fn each_matching_topic_gets_a_record_once_however_the_broker_copies_it(
-            patterns in prop::collection::vec("(a|b|\\+|a\\{x\\})(/(a|b|\\+)){0,2}(/#)?", 1..6),
-            name in "(a|b|ab)(/(a|b)){0,2}",
+            patterns in prop::collection::vec("(a|b|\\$a|\\+|a\\{x\\})(/(a|b|\\+)){0,2}(/#)?", 1..6),
+            name in "(a|b|ab|\\$a)(/(a|b|)){0,2}",
             sends_one_copy: bool,
         ) {
             let topics = topics(&patterns);
@@ -180,7 +250,9 @@ mod tests {
             if sends_one_copy {
                 copies = vec![copies.concat()];
             }
-            for topic in matching(&topics, &name) {
+            let one_by_one = topics.iter().filter(|topic| topic.pattern.matches(&name));
+            prop_assert!(topics.matching(&name).eq(one_by_one));
+            for topic in topics.matching(&name) {
                 let taken = copies.iter().filter(|copy| ReceivedCopy::new(&topics, &name, copy).is_for(topic));
                 prop_assert_eq!(taken.count(), 1, "{}", &topic.pattern.text);
             }

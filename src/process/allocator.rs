@@ -1,6 +1,9 @@
 //! Settings of the C library's allocator, which serves both Rust and LMDB.
+//!
+//! In static builds, mimalloc replaces `malloc`. Theirs would be Zig's, which rounds each size up to a power of
+//! two and never returns small blocks.
 
-/// Makes glibc return large buffers to the kernel when they are freed.
+/// Makes the allocator return large buffers to the kernel when they are freed.
 ///
 /// By default, glibc raises its threshold for `mmap` to the largest buffer freed so far. Frames and the
 /// buffers of folds then fragment the heap of each thread, which keeps its peak size.
@@ -14,6 +17,14 @@ pub fn return_large_buffers() {
         // Keeps some free memory, so that a heap does not shrink and grow with every epoch.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 1024 * 1024);
     }
+
+    #[cfg(target_env = "musl")]
+    #[expect(unsafe_code, reason = "the crate has only the C interface")]
+    // SAFETY: mi_option_set takes no pointers, and this setting does not affect existing allocations.
+    unsafe {
+        // By default, mimalloc keeps free pages for 1,000 ms, in which the buffers of several folds add up.
+        libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 10);
+    }
 }
 
 /// Returns the free pages inside the heaps to the kernel. glibc itself returns only a heap's free end, so the
@@ -24,5 +35,12 @@ pub fn return_free_pages() {
     // SAFETY: malloc_trim takes no pointers, and touches only free memory.
     unsafe {
         libc::malloc_trim(0);
+    }
+
+    #[cfg(target_env = "musl")]
+    #[expect(unsafe_code, reason = "the crate has only the C interface")]
+    // SAFETY: mi_collect takes no pointers, and touches only free memory.
+    unsafe {
+        libmimalloc_sys::mi_collect(true);
     }
 }

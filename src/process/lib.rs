@@ -9,6 +9,7 @@ use std::thread::{Builder, JoinHandle};
 
 pub mod allocator;
 pub mod bell;
+mod blocking;
 pub mod children;
 pub mod clock;
 pub mod cores;
@@ -24,6 +25,8 @@ pub mod runtime;
 pub mod signals;
 pub mod usage;
 
+pub use blocking::{detach, unblock};
+
 /// Starts a thread with a name.
 pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     Builder::new().name(name.to_owned()).spawn(body)
@@ -33,11 +36,6 @@ pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Res
 #[derive(Debug, thiserror::Error)]
 #[error("cannot start a thread: {0}")]
 pub struct SpawnError(#[source] pub io::Error);
-
-/// Runs work that blocks on smol's pool of threads. The caller does not wait for it.
-pub fn detach(work: impl FnOnce() + Send + 'static) {
-    smol::unblock(work).detach();
-}
 
 /// Ends the process if the thread that holds it panics, because a partial node cannot keep the guarantees.
 pub struct AbortOnPanic;

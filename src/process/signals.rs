@@ -13,6 +13,7 @@ use smol::stream::StreamExt;
 
 use super::children::reap_orphans;
 use super::notify::ServiceManager;
+use crate::unblock;
 
 /// Checks the files that a node was started from. Returns warnings for the operator; none if nothing changed.
 pub type ReloadCheck = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -53,7 +54,7 @@ pub fn watch(
 async fn check_files(supervisor: &ServiceManager, reload: Option<ReloadCheck>) {
     supervisor.reloading();
     // Check the files on another thread, because their disk may stall.
-    let words = smol::unblock(move || reload.map(|reload| reload()).unwrap_or_default()).await;
+    let words = unblock(move || reload.map(|reload| reload()).unwrap_or_default()).await;
     for line in &words {
         log::warn!("reload: {line}");
     }

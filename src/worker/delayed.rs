@@ -28,15 +28,15 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, kind_prefix};
 use fogfun_core::state::value::{
-    Envelope, TimerCancellationTag, decode_delayed, decode_delayed_token, encode_delayed,
+    Envelope, TimerCancellationTag, decode_delayed, decode_delayed_outline, encode_delayed,
 };
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
 use smol_str::SmolStr;
 
 use super::damage::{self, unless_damaged};
+use super::due_index::{DueIndex, IndexKey};
 use super::epochs::EpochTracker;
-use super::tokens::{self, CancellationIndex};
 use super::{KeyGroupSet, REPLAYED};
 
 #[derive(Default, Debug)]
@@ -49,7 +49,8 @@ pub(crate) struct Timers {
     cancelled: BTreeMap<TimerKey, Epoch>,
     /// The delayed messages scheduled in the working epoch, which the next cut must store.
     fresh: Vec<TimerKey>,
-    tokens: CancellationIndex,
+    /// Has the [entries](TimerKey::index_entries) of all messages, also of those in the base.
+    index: DueIndex,
     count: usize,
     memory_bytes: usize,
     /// No message fires before this time, even if it is due. `Instant::MAX` means until there is room.
@@ -80,8 +81,8 @@ pub(crate) struct DelayedMessage {
 
 impl Timers {
     pub(crate) fn insert(&mut self, timer: TimerKey, delayed: DelayedMessage) {
-        if let Some(token) = &delayed.token {
-            timer.with_id(|id| self.tokens.insert(id, token, timer.due_ms()));
+        for entry in timer.index_entries(delayed.target.id(), delayed.token.as_deref()) {
+            self.index.insert(timer.group(), entry);
         }
         if delayed.persisted == Epoch(0) {
             self.fresh.push(timer.clone());
@@ -117,14 +118,15 @@ impl Timers {
             return Ok(Some(timer));
         }
         let mut found = None;
-        for due_ms in self.tokens.due_ms(id, token) {
-            let first = TimerKey::first_of(due_ms, id);
+        for first in self.prefixes(id, token) {
             base.seek(&first.key(), &mut |key, value| {
                 let Some(timer) = TimerKey::from_key(key).filter(|timer| timer.0.starts_with(&first.0))
                 else {
                     return ControlFlow::Break(());
                 };
-                if self.is_in_base_alone(&timer) && decode_delayed_token(value) == Some(Some(token)) {
+                if self.is_in_base_alone(&timer)
+                    && decode_delayed_outline(value).is_some_and(|(_, it)| it == Some(token))
+                {
                     found = DelayedMessage::read(value).map(|delayed| (timer, delayed));
                 }
                 if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -143,9 +145,16 @@ impl Timers {
         self.waiting.get(timer)
     }
 
+    /// The prefixes of the keys under which an id may have sent a message that the index has under `name`.
+    fn prefixes(&self, id: &str, name: &str) -> impl Iterator<Item = TimerKey> {
+        let group = KeyGroup::from_id(id);
+        self.index
+            .due_ms(group, IndexKey::new(id, name))
+            .map(move |due_ms| TimerKey::prefix(due_ms, group, Some(id)))
+    }
+
     fn find(&self, id: &str, token: &str) -> Option<TimerKey> {
-        self.tokens.due_ms(id, token).find_map(|due_ms| {
-            let first = TimerKey::first_of(due_ms, id);
+        self.prefixes(id, token).find_map(|first| {
             let of_id =
                 self.waiting.range(first.clone()..).take_while(|(timer, _)| timer.0.starts_with(&first.0));
             let mut of_token = of_id.filter(|(_, delayed)| delayed.token.as_deref() == Some(token));
@@ -208,8 +217,8 @@ impl Timers {
         let delayed = self.waiting.remove(timer)?;
         self.memory_bytes -= entry_bytes(timer, &delayed);
         self.count -= 1;
-        if let Some(token) = &delayed.token {
-            timer.with_id(|id| self.tokens.remove(id, token, timer.due_ms()));
+        for entry in timer.index_entries(delayed.target.id(), delayed.token.as_deref()) {
+            self.index.remove(timer.group(), entry);
         }
         Some(delayed)
     }
@@ -229,7 +238,7 @@ impl Timers {
     /// Counts a key group's messages in the base without loading them. Called at startup, after the replay.
     pub(crate) fn adopt<B: BaseRead>(&mut self, base: &B, group: KeyGroup) -> Result<(), BaseError> {
         let mut count = 0;
-        let mut tokens = Vec::new();
+        let mut entries = Vec::new();
         let mut awaiting_link = BTreeSet::new();
         let mut head = None;
         let mut damage = None;
@@ -238,7 +247,7 @@ impl Timers {
                 return ControlFlow::Break(());
             };
             if self.is_in_base_alone(&timer) {
-                let Some(token) = decode_delayed_token(value) else {
+                let Some((target_id, token)) = decode_delayed_outline(value) else {
                     damage = Some(damage::damaged(key));
                     return ControlFlow::Break(());
                 };
@@ -249,14 +258,13 @@ impl Timers {
                     awaiting_link.insert(delayed.target.function_type().clone());
                 }
                 count += 1;
-                tokens
-                    .extend(token.map(|token| timer.with_id(|id| tokens::entry(id, token, timer.due_ms()))));
+                entries.extend(timer.index_entries(target_id, token));
                 head.get_or_insert(timer);
             }
             ControlFlow::Continue(())
         })?;
         self.count += count;
-        self.tokens.extend(group, &tokens);
+        self.index.extend(group, &entries);
         self.awaiting_link.append(&mut awaiting_link);
         self.heads.extend(head);
         damage.map_or(Ok(()), Err)
@@ -318,12 +326,27 @@ impl Timers {
         after: &TimerKey,
         visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
-        let mut heads: BTreeSet<TimerKey> =
-            self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
-        let behind = (Bound::Excluded(after), Bound::Unbounded);
-        let mut in_memory = self.waiting.range::<TimerKey, _>(behind).peekable();
+        let heads = self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
+        self.visit_with_prefix(base, heads, &[], after, visit).map(drop)
+    }
+
+    /// Like [`visit`](Self::visit), for the keys with a prefix. `after` is not below that prefix, and `heads`
+    /// say where to read the base. Returns the last answer of `visit`.
+    fn visit_with_prefix<B: BaseRead>(
+        &self,
+        base: &B,
+        mut heads: BTreeSet<TimerKey>,
+        prefix: &[u8],
+        after: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, BaseError> {
+        let in_memory = self.waiting.range::<TimerKey, _>((Bound::Excluded(after), Bound::Unbounded));
+        let mut in_memory = in_memory.take_while(|(timer, _)| timer.0.starts_with(prefix)).peekable();
         let mut flow = ControlFlow::Continue(());
         walk(base, &mut heads, &mut |timer, value| {
+            if !timer.0.starts_with(prefix) {
+                return ControlFlow::Break(());
+            }
             while let Some((first, delayed)) = in_memory.next_if(|(first, _)| *first < timer) {
                 flow = visit(first, delayed);
                 flow?;
@@ -339,7 +362,49 @@ impl Timers {
         {
             flow = visit(timer, delayed);
         }
+        Ok(flow)
+    }
+
+    /// Like [`visit`](Self::visit), for the keys with one of these prefixes. They are in order, none contains
+    /// another, and each has a key group.
+    fn visit_prefixes<B: BaseRead>(
+        &self,
+        base: &B,
+        prefixes: impl IntoIterator<Item = TimerKey>,
+        after: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<(), BaseError> {
+        let spilled_groups: BTreeSet<_> = self.heads.iter().map(TimerKey::group).collect();
+        for prefix in prefixes {
+            let from = after.max(&prefix);
+            if !from.0.starts_with(&prefix.0) {
+                continue;
+            }
+            let heads = spilled_groups.contains(&prefix.group()).then(|| from.clone()).into_iter().collect();
+            if self.visit_with_prefix(base, heads, &prefix.0, from, visit)?.is_break() {
+                break;
+            }
+        }
         Ok(())
+    }
+
+    /// Like [`visit`](Self::visit), but skips nearly all messages that are not for this id.
+    pub(crate) fn visit_near_target<B: BaseRead>(
+        &self,
+        base: &B,
+        id: &str,
+        after: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<(), BaseError> {
+        let mut prefixes: Vec<_> = self.prefixes(id, SENT).collect();
+        let key = IndexKey::new(id, AWAITED);
+        for group in KeyGroup::all() {
+            prefixes
+                .extend(self.index.due_ms(group, key).map(|due_ms| TimerKey::prefix(due_ms, group, None)));
+        }
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|later, earlier| later.0.starts_with(&earlier.0));
+        self.visit_prefixes(base, prefixes, after, visit)
     }
 
     /// Like [`visit`](Self::visit), but includes the message at `first`.
@@ -364,44 +429,30 @@ impl Timers {
         visit: &mut dyn FnMut(&TimerKey, &DelayedMessage),
     ) -> usize {
         let mut cost = 0;
-        for (timer, delayed) in &self.waiting {
-            if cost >= SEARCH_COST_MAX {
-                break;
-            }
-            cost += 1;
-            if delayed.envelope.caller.as_ref() == Some(sender) {
-                cost += delayed.envelope.value.bytes().len();
-                visit(timer, delayed);
-            }
-        }
-        let group = sender.key_group();
-        let mut heads = self.heads.iter().filter(|head| head.group() == group).cloned().collect();
-        let _found_in_part = walk(base, &mut heads, &mut |timer, value| {
-            cost += value.len();
-            if self.is_in_base_alone(timer)
-                && let Some(delayed) = DelayedMessage::read(value)
-                && delayed.envelope.caller.as_ref() == Some(sender)
-            {
-                visit(timer, &delayed);
-            }
-            if cost < SEARCH_COST_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
+        let prefixes = self.prefixes(sender.id(), SENT);
+        let _found_in_part =
+            self.visit_prefixes(base, prefixes, &TimerKey::default(), &mut |timer, delayed| {
+                cost += 1;
+                if delayed.envelope.caller.as_ref() == Some(sender) {
+                    cost += delayed.envelope.value.bytes().len();
+                    visit(timer, delayed);
+                }
+                if cost < SEARCH_COST_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
         cost
     }
 
-    /// Returns all messages of one sender. It reads those of the sender's whole key group.
+    /// Returns all messages of one sender.
     pub(crate) fn sent_by<B: BaseRead>(
         &self,
         base: &B,
         sender: &Address,
     ) -> Result<Vec<(TimerKey, DelayedMessage)>, BaseError> {
-        let in_memory = self.waiting.iter().filter(|(_, it)| it.envelope.caller.as_ref() == Some(sender));
-        let mut found: Vec<_> = in_memory.map(|(timer, delayed)| (timer.clone(), delayed.clone())).collect();
-        let mut heads =
-            self.heads.iter().filter(|head| head.group() == sender.key_group()).cloned().collect();
-        walk(base, &mut heads, &mut |timer, value| {
-            if timer.sender().as_ref() == Some(sender) && self.is_in_base_alone(timer) {
-                found.extend(DelayedMessage::read(value).map(|delayed| (timer.clone(), delayed)));
+        let mut found = Vec::new();
+        let prefixes = self.prefixes(sender.id(), SENT);
+        self.visit_prefixes(base, prefixes, &TimerKey::default(), &mut |timer, delayed| {
+            if delayed.envelope.caller.as_ref() == Some(sender) {
+                found.push((timer.clone(), delayed.clone()));
             }
             ControlFlow::Continue(())
         })?;
@@ -423,7 +474,7 @@ impl Timers {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.memory_bytes + self.tokens.memory_bytes()
+        self.memory_bytes + self.index.memory_bytes()
     }
 
     pub(crate) fn assert_sum(&self) {
@@ -563,20 +614,19 @@ fn walk<B: BaseRead>(
 
 impl TimerKey {
     pub(crate) fn new(due_ms: u64, sender: &Address, number: u64) -> Self {
-        Self::from_parts(due_ms, sender.id(), sender.function_type().as_str(), number)
-    }
-
-    fn from_parts(due_ms: u64, id: &str, function_type: &str, number: u64) -> Self {
+        let (id, function_type) = (sender.id(), sender.function_type().as_str());
         let key = Key::Delayed { due_ms, id, function_type, number }.to_vec();
         let Some(timer) = Self::from_key(&key) else { unreachable!("the key of a delayed message") };
         timer
     }
 
-    /// The common prefix of an id's keys with this due time.
-    fn first_of(due_ms: u64, id: &str) -> Self {
-        let mut timer = Self::from_parts(due_ms, id, "", 0).0.into_vec();
-        timer.truncate(HEAD_BYTES + 1 + id.len());
-        Self(timer.into())
+    /// The common prefix of the keys with this due time in a key group, or of those of one sender id in it.
+    fn prefix(due_ms: u64, group: KeyGroup, id: Option<&str>) -> Self {
+        let length = id.map(|id| u8::try_from(id.len()).unwrap_or(u8::MAX));
+        let id = id.unwrap_or_default().as_bytes();
+        Self(
+            [&due_ms.to_be_bytes(), &group.number().to_be_bytes()[..], length.as_slice(), id].concat().into(),
+        )
     }
 
     /// Returns `None` for a key of another kind.
@@ -599,11 +649,20 @@ impl TimerKey {
         with(&key)
     }
 
-    fn with_id<T>(&self, with: impl FnOnce(&str) -> T) -> T {
-        self.with_key(|key| match key {
-            Key::Delayed { id, .. } => with(id),
-            _ => unreachable!("the key of a delayed message"),
-        })
+    /// The entries by which the index finds this message: by its sender's id, by its token, and by its
+    /// target's id if that is another.
+    fn index_entries(&self, target_id: &str, token: Option<&str>) -> impl Iterator<Item = u64> + use<> {
+        let (length, rest) = (self.0[HEAD_BYTES], &self.0[HEAD_BYTES + 1..]);
+        let Ok(id) = std::str::from_utf8(&rest[..usize::from(length)]) else {
+            unreachable!("whole keys alone come into memory")
+        };
+        let keys = [
+            Some(IndexKey::new(id, SENT)),
+            token.map(|token| IndexKey::new(id, token)),
+            (target_id != id).then(|| IndexKey::new(target_id, AWAITED)),
+        ];
+        let due_ms = self.due_ms();
+        keys.into_iter().flatten().map(move |key| key.entry(due_ms))
     }
 
     /// The arrival number that the message got in its sender's key group.
@@ -685,8 +744,12 @@ fn cancelled_bytes(timer: &TimerKey) -> usize {
     2 * (size_of::<TimerKey>() + size_of::<Epoch>()) + timer.0.len()
 }
 
+/// The names under which the index has the messages that an id has sent, and those that other ids have sent
+/// to it. A token with the same text only adds candidates.
+const SENT: &str = "\0sent";
+const AWAITED: &str = "\0awaited";
 /// Bytes of the due time and the key group.
 const HEAD_BYTES: usize = 10;
-/// The cost at which a search for one sender's messages stops. A message in memory costs 1, and so does each
-/// byte that is read (chosen: about a millisecond on a small board).
+/// The cost at which a search for one sender's messages stops. A message costs 1, and so does each
+/// byte of its value (chosen: about a millisecond on a small board).
 const SEARCH_COST_MAX: usize = 10_000;

@@ -21,6 +21,7 @@ use fogfun_core::value::{Address, TypedValue};
 use super::call_context::ApplyError;
 use super::connectors::stand_in;
 use super::delayed::{DelayedMessage, TimerKey};
+use super::due_index::DUE_MS_MAX;
 use super::epochs::Urgency;
 use super::functions::ResolvedFunction;
 use super::instances::{Instance, InstanceIndex, SchedulingState};
@@ -31,7 +32,6 @@ use super::io::ConnectorIndex;
 use super::mailbox::{Mailbox, WaitingMessage, key_of};
 use super::operations::{OperationKey, PendingOperation};
 use super::states::EntriesToDelete;
-use super::tokens::DUE_MS_MAX;
 use super::{CONNECTOR_TYPE, InvocationMonitor, SendOutcome, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {

@@ -20,6 +20,7 @@ mod expiry;
 mod failures;
 mod function_egress;
 mod give_up;
+mod growth;
 mod http;
 mod http_egress;
 mod idle;

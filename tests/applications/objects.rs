@@ -29,6 +29,7 @@ fn main() -> std::process::ExitCode {
         Ok("till") => App::new("shop").port(port()).with::<Till>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
+        Ok("none") => return fogfun::run(Module::new()),
         _ => App::new("city").with::<Meter>(),
     };
     fogfun::run(app.into())

@@ -289,7 +289,7 @@ fn relay(protocol: Protocol) {
         id: IdSource::None,
         message_id: None,
     };
-    let ingress = Role::Ingress { subscriptions: vec![subscription] };
+    let ingress = Role::Ingress { subscriptions: vec![subscription].into() };
     let egress = Role::Egress(EgressConfig::new(Qos::ExactlyOnce, PayloadFormat::Raw));
     let mut relay = Relay {
         started: Clock::now(),

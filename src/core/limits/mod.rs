@@ -81,8 +81,10 @@ pub const MODULE_NODES_MAX: usize = 100_000;
 pub const MODULE_TEXT_BYTES_MAX: usize = 4 * MODULE_BYTES_MAX;
 /// Errors that one load of a configuration file reports; further ones are only counted.
 pub const LOAD_ERRORS_MAX: usize = 50;
-/// Topics of one ingress: every pair of them is checked for overlap.
-pub const INGRESS_TOPICS_MAX: usize = 256;
+/// Topics of one MQTT ingress: every pair of them is checked for overlap at the start.
+pub const INGRESS_TOPICS_MAX: usize = 2_048;
+/// Topics of one Kafka ingress.
+pub const KAFKA_TOPICS_MAX: usize = 256;
 
 // The key for remembered message ids must fit LMDB's limit: group, kind, length byte, session name and scope.
 const _: () = assert!(2 + 1 + 1 + FUNCTION_TYPE_BYTES_MAX + SCOPE_BYTES_MAX <= BASE_KEY_BYTES_MAX);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fogfun_core::remote::url::ServerAddress;
-use fogfun_process::{last_addresses, open_files};
+use fogfun_process::{last_addresses, open_files, unblock};
 use rustix::net::sockopt;
 use rustls::ClientConfig;
 use smol::Async;
@@ -56,7 +56,7 @@ pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
         return Ok(vec![SocketAddr::new(address, port)]);
     }
     let name = host.to_owned();
-    let resolved = smol::unblock(move || last_addresses::resolve(&name, port)).await;
+    let resolved = unblock(move || last_addresses::resolve(&name, port)).await;
     resolved.map_err(|error| io::Error::new(error.kind(), format!("host `{host}`: {error}")))
 }
 

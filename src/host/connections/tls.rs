@@ -11,6 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::text::without_bom;
 use fogfun_disk::files::read_provided;
+use fogfun_process::unblock;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
@@ -125,7 +126,7 @@ pub(super) fn is_of_older_version(error: &CertificateError) -> bool {
 /// Runs [`config`] on another thread, because decrypting a key may take a second.
 pub async fn read(files: &TlsFiles) -> io::Result<ClientConfig> {
     let files = files.clone();
-    Ok(smol::unblock(move || config(&files)).await?)
+    Ok(unblock(move || config(&files)).await?)
 }
 
 /// Builds a configuration that trusts the authorities and presents the client certificate in `files`.

@@ -33,6 +33,7 @@ use fogfun_http::egress::{
 use fogfun_module::Specification;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use hyper::{Method, Response};
 use smol::{LocalExecutor, Task, Timer};
 
@@ -310,7 +311,7 @@ impl EgressClient {
             return Ok(known);
         }
         let paths = self.config.secret_files.clone();
-        let files = smol::unblock(move || read_secrets(&paths)).await?;
+        let files = unblock(move || read_secrets(&paths)).await?;
         self.secrets_due.set(Instant::now() + SECRETS_AGE_MAX);
         let secrets =
             Rc::new(Secrets { mask: SecretMask::new(self.config.secrets.iter().chain(&files)), files });

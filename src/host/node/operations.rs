@@ -8,6 +8,7 @@ use fogfun_core::function::{AsyncOperation, panicked};
 use fogfun_core::value::TypedValue;
 use fogfun_engine::RoutedInput;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use fogfun_worker::io::{OperationNumber, WorkerIndex, WorkerInput};
 use smol::LocalExecutor;
 
@@ -23,7 +24,7 @@ pub fn begin(
     request: TypedValue,
 ) {
     let inbox = Arc::clone(inbox);
-    let run = smol::unblock(move || {
+    let run = unblock(move || {
         catch_unwind(AssertUnwindSafe(|| operation.run(&request)))
             .unwrap_or_else(|panic| Err(panicked(&*panic)))
             .map_err(|error| error.to_string())

@@ -19,6 +19,7 @@ use fogfun_disk::files::hash;
 use fogfun_engine::RoutedInput;
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
@@ -42,10 +43,10 @@ pub(super) fn watch(
     let task = async move {
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
-            let programs = smol::unblock(move || hash_programs(&module)).await;
+            let programs = unblock(move || hash_programs(&module)).await;
             commands.input(MemberInput::Code(binary.iter().cloned().chain(programs).collect()));
         };
-        let binary = smol::unblock(hash_binary).await;
+        let binary = unblock(hash_binary).await;
         report_code(&binary).await;
 
         let mut starts = None;
@@ -55,7 +56,7 @@ pub(super) fn watch(
             let files = users.clone();
             if !files.is_empty()
                 && let Ok(hash) =
-                    smol::unblock(move || files.iter().try_fold(0, |seed, file| hash(file, seed))).await
+                    unblock(move || files.iter().try_fold(0, |seed, file| hash(file, seed))).await
             {
                 commands.input(MemberInput::Users(hash));
             }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use fogfun_core::admin::objects::Declarations;
 use fogfun_disk::files::read_small_text;
+use fogfun_process::unblock;
 
 /// Reads the saved declarations of the application's classes. If the file is missing or unreadable, returns
 /// none, and an operator's commands then edit states directly.
@@ -13,5 +14,5 @@ pub fn read(data: &Path) -> Declarations {
 
 /// Like [`read`], on another thread.
 pub(crate) async fn read_aside(data: PathBuf) -> Declarations {
-    smol::unblock(move || read(&data)).await
+    unblock(move || read(&data)).await
 }

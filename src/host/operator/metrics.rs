@@ -10,6 +10,7 @@ use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_module::Application;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use smol::LocalExecutor;
 
 use super::admin;
@@ -43,5 +44,5 @@ pub fn publish(
 /// The node's status and the board's sensors; `None` if the node is about to end.
 async fn measured(inbox: &Inbox<ShellEvent>) -> Option<(Box<Status>, HostSensors)> {
     let AdminAnswer::Status(status) = admin::request(inbox, AdminRequest::Status).await? else { return None };
-    Some((status, smol::unblock(sensors::read).await))
+    Some((status, unblock(sensors::read).await))
 }

@@ -14,6 +14,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_module::Application;
 use fogfun_process::clock::wall_ms;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use smol::{LocalExecutor, Timer};
 
 use super::admin;
@@ -43,7 +44,7 @@ pub(crate) fn start(
             let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
             if starts.replace(now) != Some(now) {
                 let application = Arc::clone(&application);
-                version = smol::unblock(move || fingerprint::version_of(&application)).await;
+                version = unblock(move || fingerprint::version_of(&application)).await;
             }
             if let Some(report) = report_of(&status, &version, &data) {
                 offer(&report, &application, &inbox);

@@ -18,6 +18,7 @@ use fogfun_core::remote::frames;
 use fogfun_core::remote::program::{Program, ProgramProcess, SOCKET_VARIABLE};
 use fogfun_core::remote::url::{ServerAddress, Url};
 use fogfun_disk::files::unless_missing;
+use fogfun_process::unblock;
 use fogfun_supervisor::SupervisorInput;
 use smol::io::AsyncReadExt;
 use smol::{Async, Timer};
@@ -180,8 +181,7 @@ impl ChildProcess {
         let socket = self.socket.clone();
         let edits = edits.filter(|_| serves_classes(&program.to_string()));
         let declarations = edits.map(|_| self.declarations_file());
-        let (mut shim, output) =
-            smol::unblock(move || spawn(&program, &socket, declarations, of_shim)).await?;
+        let (mut shim, output) = unblock(move || spawn(&program, &socket, declarations, of_shim)).await?;
         let mut output = Async::new(ChildStdout::from(OwnedFd::from(output)))?;
         let take = |bytes: &[u8]| self.output.borrow_mut().take(bytes);
 
@@ -216,7 +216,7 @@ impl ChildProcess {
         if self.has_listened.get() {
             self.output.borrow_mut().on_exit_after_serving(&end);
         }
-        drop(smol::unblock(move || shim.wait()).await);
+        drop(unblock(move || shim.wait()).await);
         Ok(end)
     }
 

@@ -16,6 +16,7 @@ use fogfun_disk::files::{lock_for_replacing, read_small_text, replace_file, sync
 use fogfun_module::CodeEdits;
 use fogfun_objects::edits::{self, Comparison};
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use smol::channel::{Receiver, Sender};
 use smol::lock::Mutex;
 
@@ -55,7 +56,7 @@ impl EditWatch {
         let data = self.data.lock().await;
         let directory = PathBuf::clone(&data);
         let at_start = self.at_start.clone();
-        match smol::unblock(move || compare(&file, &directory, &at_start)).await {
+        match unblock(move || compare(&file, &directory, &at_start)).await {
             Ok(comparison) if comparison.suspects != *self.suspects.borrow() => {
                 self.suspects.replace(comparison.suspects);
                 self.tell_workers();
@@ -78,7 +79,7 @@ impl EditWatch {
         if remaining != *self.suspects.borrow() {
             let directory = PathBuf::clone(&data);
             let suspects = remaining.clone();
-            smol::unblock(move || confirm(&directory, &suspects)).await;
+            unblock(move || confirm(&directory, &suspects)).await;
             self.suspects.replace(remaining);
             self.tell_workers();
         }
@@ -87,7 +88,7 @@ impl EditWatch {
 
     pub(crate) async fn withdrawn_types(&self) -> BTreeMap<String, String> {
         let path = self.data.lock().await.join(Declarations::FILE_NAME);
-        smol::unblock(move || edits::withdrawn_types(&read_small_text(&path).unwrap_or_default())).await
+        unblock(move || edits::withdrawn_types(&read_small_text(&path).unwrap_or_default())).await
     }
 
     pub(crate) fn tell_workers(&self) {

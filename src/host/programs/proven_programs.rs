@@ -19,6 +19,7 @@ use std::time::Duration;
 use fogfun_disk::files::{read_small_text, replace_file};
 use fogfun_module::Application;
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use smol::{LocalExecutor, Timer};
 
 use super::child::ChildProcess;
@@ -60,7 +61,7 @@ async fn prove(processes: &[ChildProcess], file: &Path) {
     let with_fingerprint = |step: fn(&Path, &str) -> bool| {
         let program = Arc::clone(&processes[0].process.program);
         let file = PathBuf::from(file);
-        smol::unblock(move || step(&file, &format!("{:016x}", hash_application(&program))))
+        unblock(move || step(&file, &format!("{:016x}", hash_application(&program))))
     };
     if !with_fingerprint(contains).await {
         while !processes.iter().all(|child| child.listens.get() > 0) {

@@ -6,6 +6,7 @@ use fogfun_mqtt::config::{
     Subscription, TopicPattern,
 };
 use fogfun_mqtt::routes;
+use fogfun_mqtt::routes::IngressTopics;
 use smol_str::SmolStr;
 
 use super::{id_template, mqtt};
@@ -20,7 +21,7 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
     let topics_node =
         fields.required("topics", "[{topic: \"fridge/{id}\", format: number, targets: [example/fridge]}]");
     let method_keys = fields.optional("methodKeys");
-    let role = Role::Ingress { subscriptions: Vec::new() };
+    let role = Role::Ingress { subscriptions: IngressTopics::default() };
     let session = mqtt::session(&mut fields, role, errors);
     fields.finish(errors);
     let protocol = session.as_ref().map_or(Protocol::V5, |(config, _)| config.broker.protocol);
@@ -40,7 +41,7 @@ pub(super) fn read(spec: &Yaml, errors: &mut ErrorCollector) -> Option<DeclaredS
         check_overlaps(&subscriptions, &places, errors);
     }
     let (mut config, files) = session?;
-    config.role = Role::Ingress { subscriptions };
+    config.role = Role::Ingress { subscriptions: subscriptions.into() };
     Some(DeclaredSettings::new(config, spec, files))
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharingMode, SharedSessionMembership};
+use fogfun_mqtt::routes::IngressTopics;
 
 use super::result_sources::{EgressQueueAssignment, sources_of};
 use super::{Specification, mqtt};
@@ -136,7 +137,8 @@ fn ingress_without_topics(
     entries.extend(name.map(|name| entry("broker", name.to_owned())));
     let spec = Yaml { place: broker.place, value: Value::Mapping(entries) };
     let mut fields = MappingReader::new(&spec, "`spec` of `fogfun.mqtt.v1/broker`", errors)?;
-    let (config, files) = mqtt::session(&mut fields, Role::Ingress { subscriptions: Vec::new() }, errors)?;
+    let (config, files) =
+        mqtt::session(&mut fields, Role::Ingress { subscriptions: IngressTopics::default() }, errors)?;
     Some(DeclaredSettings::new(config, &spec, files))
 }
 

@@ -12,13 +12,12 @@ use super::records::{ROUTE, publish_of};
 use crate::config::{Qos, SessionConfig, Subscription};
 use crate::format::{id_of, record_of};
 use crate::publish::ReceivedPublish;
-use crate::routes;
 
 pub(super) fn addressees(config: &SessionConfig, undecoded: &Envelope) -> Vec<Address> {
     let publish = publish_of(undecoded);
     let route = undecoded.headers.as_deref().and_then(|headers| headers.text(ROUTE));
     let mut addressees = Vec::new();
-    for subscription in routes::matching(config.subscriptions(), &publish.topic) {
+    for subscription in config.subscriptions().matching(&publish.topic) {
         if route.is_none_or(|route| route == subscription.route_name())
             && let Some(id) = id_of(subscription, &publish).filter(|id| !id.is_empty())
         {

@@ -54,7 +54,7 @@ pub fn accept_again(config: &SessionConfig, undecoded: &Envelope, worker: &mut d
     let Some(name) = undecoded.headers.as_deref().and_then(|headers| headers.text(ROUTE)) else {
         return take(config, &publish, None, UNCONFIRMED_ASSUMED, worker);
     };
-    let mut matching = routes::matching(config.subscriptions(), &publish.topic).enumerate();
+    let mut matching = config.subscriptions().matching(&publish.topic).enumerate();
     let decoded = match matching.find(|(_, topic)| topic.route_name() == name) {
         Some((position, topic)) => decode(topic, position, &publish, UNCONFIRMED_ASSUMED),
         None => Err(invalid(DeadLetterKind::Topic, &format!("the ingress no longer has the entry `{name}`"))),
@@ -69,7 +69,7 @@ pub(super) fn accept_posted(config: &SessionConfig, posted: &Envelope, worker: &
     };
     let fields = record.fields();
     let mut publish = record.received(&fields, purpose);
-    let qos_max = routes::matching(config.subscriptions(), fields.topic).map(|topic| topic.qos).max();
+    let qos_max = config.subscriptions().matching(fields.topic).map(|topic| topic.qos).max();
     publish.qos = qos_max.map_or(publish.qos, |qos| qos.min(publish.qos));
 
     if fields.packet_bytes() <= (config.packet_bytes_max as usize) {
@@ -142,18 +142,16 @@ fn decode_each(
 ) {
     let topics = config.subscriptions();
     let delivery = routes::ReceivedCopy::new(topics, &publish.topic, &publish.subscription_ids);
-    let mut matching = routes::matching(topics, &publish.topic);
+    let mut matching = topics.matching(&publish.topic);
     match (matching.next(), matching.next()) {
         (Some(only), None) if delivery.is_for(only) => take(decode(only, 0, publish, unconfirmed), None),
-        (Some(_), Some(_))
-            if routes::matching(topics, &publish.topic).any(|topic| delivery.is_for(topic)) =>
-        {
-            let matching = routes::matching(topics, &publish.topic).enumerate();
+        (Some(_), Some(_)) if topics.matching(&publish.topic).any(|topic| delivery.is_for(topic)) => {
+            let matching = topics.matching(&publish.topic).enumerate();
             for (position, topic) in matching.filter(|(_, topic)| delivery.is_for(topic)) {
                 take(decode(topic, position, publish, unconfirmed), Some(&topic.route_name()));
             }
         }
-        _ if topics.iter().any(|topic| topic.pattern.filter_matches(&publish.topic)) => {
+        _ if topics.has_filter_for(&publish.topic) => {
             take(Err(UndecodableReason::Ignored(Counter::RecordsUnmatched)), None);
         }
         _ => take(Err(invalid(DeadLetterKind::Topic, "no topic of the ingress matches")), None),

@@ -1,4 +1,4 @@
-//! The filters of all client sessions, as a tree of topic levels.
+//! Filters as a tree of topic levels: those of all client sessions, or those of an ingress.
 //!
 //! A topic visits only the branches that match it. Filters have at most 201 levels, which bounds recursion.
 
@@ -9,17 +9,17 @@ use super::small_map::SmallMap;
 use crate::config::Qos;
 use crate::topic::refused_character;
 
-#[derive(Default, Debug)]
-pub(super) struct FilterTree {
+#[derive(Clone, Default, Debug)]
+pub(crate) struct FilterTree<Options = SubscriptionOptions> {
     /// The subtrees, by the next topic level. The wildcards are the children `+` and `#`.
-    children: SmallMap<SmolStr, FilterTree>,
-    /// The sessions whose filter ends here, by session number.
-    subscribers: SmallMap<u64, SubscriptionOptions>,
+    children: SmallMap<SmolStr, Self>,
+    /// The subscribers whose filter ends here, by their numbers.
+    subscribers: SmallMap<u64, Options>,
 }
 
 /// The options of one subscription.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) struct SubscriptionOptions {
+pub(crate) struct SubscriptionOptions {
     /// The Subscription Options byte of an MQTT 5 SUBSCRIBE.
     pub(super) bits: u8,
     /// The subscription identifier, or 0.
@@ -60,8 +60,8 @@ impl SubscriptionOptions {
     }
 }
 
-impl FilterTree {
-    pub(super) fn insert(&mut self, filter: &str, session_number: u64, options: SubscriptionOptions) {
+impl<Options: Copy + Default> FilterTree<Options> {
+    pub(crate) fn insert(&mut self, filter: &str, subscriber: u64, options: Options) {
         let mut node = self;
         for level in filter.split('/') {
             if node.children.get(level).is_none() {
@@ -70,15 +70,15 @@ impl FilterTree {
             let Some(child) = node.children.get_mut(level) else { unreachable!("it was just inserted") };
             node = child;
         }
-        node.subscribers.insert(session_number, options);
+        node.subscribers.insert(subscriber, options);
     }
 
-    pub(super) fn remove(&mut self, filter: &str, session_number: u64) {
+    pub(super) fn remove(&mut self, filter: &str, subscriber: u64) {
         let (level, rest) = split(filter);
         let Some(child) = self.children.get_mut(level) else { return };
         match rest {
-            Some(rest) => child.remove(rest, session_number),
-            None => _ = child.subscribers.remove(&session_number),
+            Some(rest) => child.remove(rest, subscriber),
+            None => _ = child.subscribers.remove(&subscriber),
         }
         if child.children.is_empty() && child.subscribers.is_empty() {
             self.children.remove(level);
@@ -86,7 +86,7 @@ impl FilterTree {
     }
 
     /// Appends the subscriptions that match a topic.
-    pub(super) fn find(&self, topic: &str, found: &mut Vec<(u64, SubscriptionOptions)>) {
+    pub(crate) fn find(&self, topic: &str, found: &mut Vec<(u64, Options)>) {
         if !topic.starts_with('$') {
             return self.find_levels(Some(topic), found);
         }
@@ -97,7 +97,7 @@ impl FilterTree {
         }
     }
 
-    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, SubscriptionOptions)>) {
+    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
         if let Some(all) = self.wildcard("#") {
             found.extend_from_slice(all.subscribers.as_slice());
         }

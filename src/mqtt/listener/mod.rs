@@ -34,7 +34,7 @@ mod config;
 mod context;
 mod declarations;
 mod disk_bound;
-mod filter_tree;
+pub(crate) mod filter_tree;
 mod hub;
 pub mod io;
 mod lost_queues;

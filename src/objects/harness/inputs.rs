@@ -9,7 +9,6 @@ use fogfun_module::{Application, DeclaredSettings, has_same_broker};
 use fogfun_mqtt::config::{Qos, SessionConfig, Subscription};
 use fogfun_mqtt::format::{Undecoded, decode_for_entry, explained};
 use fogfun_mqtt::publish::ReceivedPublish;
-use fogfun_mqtt::routes;
 use fogfun_schedule::SchedulesConfig;
 
 use crate::Result;
@@ -50,7 +49,7 @@ pub(super) fn record(
 
     let mut routed = Vec::new();
     for session in application.mqtt().filter(|session| egress.is_none_or(|it| has_same_broker(session, it))) {
-        let matching = routes::matching(session.subscriptions(), topic).enumerate();
+        let matching = session.subscriptions().matching(topic).enumerate();
         for (position, entry) in matching.filter(|(_, entry)| !entry.targets.is_empty()) {
             publish.qos = session.delivered_qos(entry, qos);
             routed.push(route(&session.name, entry, position, &publish)?);

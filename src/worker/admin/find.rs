@@ -2,7 +2,7 @@
 //!
 //! A search with few matches could read the whole base and delay records. So one request does at most
 //! [`WORK_MAX`] of work and returns a cursor for the next. Memory is examined one key group at a time, and an
-//! id prefix is found by seeking.
+//! id prefix is found by seeking. So are the ids of a function type that has few, after its first scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -70,11 +70,6 @@ impl SearchFilter {
         Self { function_type, id, name, ..Self::default() }
     }
 
-    /// The one address that can match, if the filter names it.
-    fn address(&self) -> Option<Address> {
-        address_of(self.function_type.as_deref()?, self.id.as_deref()?)
-    }
-
     fn matches(&self, function_type: &str, id: &str, name: &str) -> bool {
         self.matches_address(function_type, id) && self.name.as_deref().is_none_or(|wanted| wanted == name)
     }
@@ -103,6 +98,11 @@ impl SearchFilter {
         key.push(u8::try_from(length).unwrap_or(u8::MAX));
         key.extend_from_slice(prefix.as_bytes());
         Some(key)
+    }
+
+    /// The function type, if the search looks for its ids among all others.
+    fn scanned_type(&self) -> Option<&str> {
+        self.function_type.as_deref().filter(|_| self.id.is_none())
     }
 
     /// The cost of examining a value, in entries read.
@@ -140,6 +140,29 @@ impl PageBoundary {
             ) => (last_id, last_type) != (id, function_type),
             _ => true,
         }
+    }
+}
+
+/// A list or search request, and how far it has come.
+struct Page<'a> {
+    wanted: &'a SearchFilter,
+    after: &'a [u8],
+    ends_after: PageBoundary,
+    work: usize,
+    /// The last key that was read.
+    last: Vec<u8>,
+}
+
+impl Page<'_> {
+    fn ends_before(&self, key: &[u8]) -> bool {
+        let is_spent = self.wanted.id.is_none() && self.work >= WORK_MAX.get();
+        is_spent && !self.last.is_empty() && self.ends_after.is_between(&self.last, key)
+    }
+
+    fn count(&mut self, key: &[u8], value: &[u8]) {
+        self.work += self.wanted.work(value);
+        self.last.clear();
+        self.last.extend_from_slice(key);
     }
 }
 
@@ -456,100 +479,148 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             return Ok(None);
         }
 
-        let work_max = if wanted.id.is_some() { usize::MAX } else { WORK_MAX.get() };
-        let mut work = 0;
-        let mut last = Vec::new();
-        for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
-            let newer = self.states_in_memory(group, wanted, after);
-            work += self.instances.count() / INSTANCES_PER_WORK;
-            let first_wanted = wanted.next_with_prefix(group, "");
-            let prefix = match &wanted.id {
-                Some(id) => id_prefix(KeyKind::State, id, None),
-                None => kind_prefix(group, KeyKind::State).to_vec(),
-            };
-            let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
-
-            loop {
-                // The callback of a seek stops it with either the result of the search or the key for the
-                // next seek.
-                let mut result = None;
-                let mut next = None;
-                let entries = newer.range(from.clone()..);
-                let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
-                let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
-
-                let sought = seek_with_newer(self.storage.states(), &from, entries, &mut |key, value| {
-                    let state = if key.starts_with(&prefix) { Key::decode(key) } else { None };
-                    let Some(Key::State { id, function_type, name, subkey }) = state else {
-                        return ControlFlow::Break(());
-                    };
-                    if key <= after {
-                        return ControlFlow::Continue(());
-                    }
-
-                    if work >= work_max && !last.is_empty() && ends_after.is_between(&last, key) {
-                        result = Some(Ok(Some(last.clone())));
-                        return ControlFlow::Break(());
-                    }
-                    work += wanted.work(value);
-                    last.clear();
-                    last.extend_from_slice(key);
-
-                    next = wanted.next_with_prefix(group, id);
-                    if next.is_some() {
-                        return ControlFlow::Break(());
-                    }
-                    if !wanted.matches(function_type, id, name) {
-                        if subkey.is_empty() {
-                            return ControlFlow::Continue(());
-                        }
-                        next = Some(after_state(function_type, id, name));
-                        return ControlFlow::Break(());
-                    }
-
-                    let Some(value) = decode_state(value) else {
-                        result = Some(Err(TaskError::UndecodableState { key: key.to_vec() }));
-                        return ControlFlow::Break(());
-                    };
-                    if value.is_expired(self.now_ms) {
-                        return ControlFlow::Continue(());
-                    }
-
-                    match visit(key, value) {
-                        SearchControl::On => return ControlFlow::Continue(()),
-                        SearchControl::ToNextState => next = Some(after_state(function_type, id, name)),
-                        SearchControl::Stop => result = Some(Ok(None)),
-                    }
-                    ControlFlow::Break(())
-                });
-
-                if unless_damaged(sought)?.is_none() {
-                    break;
-                }
-                match (result, next) {
-                    (Some(result), _) => return result,
-                    (None, Some(next)) => from = next,
-                    (None, None) => break,
-                }
-            }
+        let first_key = self.storage.groups(&[]).next().map(|first| kind_prefix(first, KeyKind::State));
+        if let Some(function_type) = wanted.scanned_type()
+            && first_key.is_some_and(|first| after <= &first[..])
+        {
+            self.instances.remember_ids(function_type);
         }
 
+        let mut page = Page { wanted, after, ends_after, work: 0, last: Vec::new() };
+        for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
+            if let ControlFlow::Break(end) = self.visit_group(group, &mut page, visit)? {
+                return Ok(end);
+            }
+        }
         Ok(None)
     }
 
-    /// A key group's instances in memory that may match.
-    fn in_memory<'a>(
-        &'a self,
+    /// Visits the states of one key group. Breaks with the result of the search if that ends here.
+    fn visit_group(
+        &self,
         group: KeyGroup,
-        wanted: &'a SearchFilter,
-    ) -> impl Iterator<Item = &'a Instance> {
-        let is_wanted = |Instance { address, .. }: &&Instance| {
-            wanted.matches_address(address.function_type().as_str(), address.id())
+        page: &mut Page<'_>,
+        visit: &mut dyn FnMut(&[u8], StateValue) -> SearchControl,
+    ) -> Result<ControlFlow<Option<Vec<u8>>>, TaskError> {
+        let &mut Page { wanted, after, .. } = page;
+        let known = self.known_ids(group, wanted);
+        match &known {
+            Some(known) if known.is_empty() => return Ok(ControlFlow::Continue(())),
+            Some(_) => {}
+            None => page.work += self.instances.count() / INSTANCES_PER_WORK,
+        }
+        let learnt_type = wanted.scanned_type().filter(|function_type| {
+            wanted.id_prefix.is_none()
+                && self.instances.small_types().learns_from(function_type, group, after)
+        });
+
+        let newer = self.states_in_memory(group, wanted, after);
+        let first_wanted = wanted.next_with_prefix(group, "");
+        let prefix = match &wanted.id {
+            Some(id) => id_prefix(KeyKind::State, id, None),
+            None => kind_prefix(group, KeyKind::State).to_vec(),
         };
-        let address = wanted.address();
-        let only = address.as_ref().and_then(|address| self.instances.get(address));
-        let all = address.is_none().then(|| self.instances.in_group(group));
-        only.into_iter().chain(all.into_iter().flatten()).filter(is_wanted)
+        let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
+
+        let result = loop {
+            // The callback of a seek stops it with either the result of the search or the key for the next
+            // seek.
+            let mut result = None;
+            let mut next = None;
+            let entries = newer.range(from.clone()..);
+            let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
+            let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
+
+            let sought = seek_with_newer(self.storage.states(), &from, entries, &mut |key, value| {
+                let state = if key.starts_with(&prefix) { Key::decode(key) } else { None };
+                let Some(Key::State { id, function_type, name, subkey }) = state else {
+                    return ControlFlow::Break(());
+                };
+                if key <= after {
+                    return ControlFlow::Continue(());
+                }
+
+                if page.ends_before(key) {
+                    result = Some(Ok(Some(page.last.clone())));
+                    return ControlFlow::Break(());
+                }
+                page.count(key, value);
+                if learnt_type == Some(function_type) {
+                    self.instances.small_types().note(function_type, id);
+                }
+
+                if let Some(known) = known.as_deref().filter(|known| !has_prefix_of(known, key)) {
+                    next = known.iter().find(|prefix| &prefix[..] > key).cloned();
+                    return ControlFlow::Break(());
+                }
+                next = wanted.next_with_prefix(group, id);
+                if next.is_some() {
+                    return ControlFlow::Break(());
+                }
+                if !wanted.matches(function_type, id, name) {
+                    if subkey.is_empty() {
+                        return ControlFlow::Continue(());
+                    }
+                    next = Some(after_state(function_type, id, name));
+                    return ControlFlow::Break(());
+                }
+
+                let Some(value) = decode_state(value) else {
+                    result = Some(Err(TaskError::UndecodableState { key: key.to_vec() }));
+                    return ControlFlow::Break(());
+                };
+                if value.is_expired(self.now_ms) {
+                    return ControlFlow::Continue(());
+                }
+
+                match visit(key, value) {
+                    SearchControl::On => return ControlFlow::Continue(()),
+                    SearchControl::ToNextState => next = Some(after_state(function_type, id, name)),
+                    SearchControl::Stop => result = Some(Ok(None)),
+                }
+                ControlFlow::Break(())
+            });
+
+            if unless_damaged(sought)?.is_none() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            match (result, next) {
+                (Some(result), _) => break ControlFlow::Break(result?),
+                (None, Some(next)) => from = next,
+                (None, None) => break ControlFlow::Continue(()),
+            }
+        };
+
+        if let Some(learnt_type) = learnt_type {
+            let mut small_types = self.instances.small_types();
+            if result.is_continue() {
+                small_types.on_group_read(learnt_type, group);
+            } else if let Some(Key::State { id, function_type, .. }) = Key::decode(&page.last)
+                && group_of(&page.last) == Some(group)
+            {
+                small_types.on_read_until(learnt_type, after_address(function_type, id));
+            }
+        }
+        Ok(result)
+    }
+
+    /// The key prefixes of all ids that the wanted function type has in a key group, if they are known.
+    fn known_ids(&self, group: KeyGroup, wanted: &SearchFilter) -> Option<Vec<Vec<u8>>> {
+        self.instances.small_types().in_group(wanted.scanned_type()?, group)
+    }
+
+    /// A key group's instances in memory that may match.
+    fn in_memory(&self, group: KeyGroup, wanted: &SearchFilter) -> Vec<&Instance> {
+        let of_id = |id: &str| self.instances.get(&address_of(wanted.function_type.as_deref()?, id)?);
+        let mut found: Vec<_> = match (&wanted.function_type, &wanted.id, self.known_ids(group, wanted)) {
+            (Some(_), Some(id), _) => of_id(id).into_iter().collect(),
+            (_, _, Some(known)) => known.iter().filter_map(|prefix| of_id(split_id(prefix)?.0)).collect(),
+            _ => self.instances.in_group(group).collect(),
+        };
+        found.retain(|Instance { address, .. }| {
+            wanted.matches_address(address.function_type().as_str(), address.id())
+        });
+        found
     }
 
     /// A key group's states in memory, which are never older than those in the log and the base.
@@ -636,12 +707,22 @@ fn after_address(function_type: &str, id: &str) -> Vec<u8> {
 
 /// Function type and id of a key that [`after_address`] has made.
 fn address_before(cursor: &[u8]) -> Option<(&str, &str)> {
-    let rest = cursor.get(kind_prefix(KeyGroup::from_id(""), KeyKind::State).len()..)?;
-    let (&length, rest) = rest.split_first()?;
-    let (id, rest) = rest.split_at_checked(usize::from(length))?;
+    let (id, rest) = split_id(cursor)?;
     let (&length, rest) = rest.split_first()?;
     let function_type = rest.get(..usize::from(length))?;
-    Some((std::str::from_utf8(function_type).ok()?, std::str::from_utf8(id).ok()?))
+    Some((std::str::from_utf8(function_type).ok()?, id))
+}
+
+/// Returns the id with which a state's key begins, and the rest of the key.
+fn split_id(key: &[u8]) -> Option<(&str, &[u8])> {
+    let rest = key.get(kind_prefix(KeyGroup::from_id(""), KeyKind::State).len()..)?;
+    let (&length, rest) = rest.split_first()?;
+    let (id, rest) = rest.split_at_checked(usize::from(length))?;
+    Some((std::str::from_utf8(id).ok()?, rest))
+}
+
+fn has_prefix_of(prefixes: &[Vec<u8>], key: &[u8]) -> bool {
+    prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// The first key after all entries of a state. UTF-8 has no byte 0xFF, so the increment cannot overflow.

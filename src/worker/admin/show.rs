@@ -67,7 +67,7 @@ pub(super) fn list_timers(
     let mut last = None;
     let mut looked_at = 0;
     let mut is_cut = false;
-    pending.visit(base, after, &mut |key, delayed| {
+    let mut visit = |key: &TimerKey, delayed: &DelayedMessage| {
         is_cut = timers.len() >= entries_max || looked_at >= TIMERS_LOOKED_AT_MAX.get();
         if is_cut {
             return ControlFlow::Break(());
@@ -76,7 +76,11 @@ pub(super) fn list_timers(
         last = Some(key.clone());
         timers.extend(is_wanted(&delayed.target).then(|| timer(key, delayed)));
         ControlFlow::Continue(())
-    })?;
+    };
+    match id {
+        Some(id) => pending.visit_near_target(base, id, after, &mut visit)?,
+        None => pending.visit(base, after, &mut visit)?,
+    }
     let next = if is_cut { last.map(|last| hex::encode(last.bytes())) } else { None };
 
     let address = function_type.zip(id).and_then(|(function_type, id)| address_of(function_type, id));

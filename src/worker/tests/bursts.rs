@@ -9,6 +9,7 @@ use fogfun_core::limits::WorkerLimits;
 use fogfun_core::value::TypedValue;
 
 use super::bench::*;
+use crate::instances::INSTANCE_BYTES;
 
 /// Holds about 500 waiting ids.
 const MEMORY_BYTES: usize = 256 * 1024;
@@ -227,6 +228,32 @@ fn a_start_that_finds_more_waiting_ids_than_fit_finishes_them() {
         assert_eq!(invocations(&mut bench), ids as u64);
         assert_eq!(bench.status(0).intake_closed, None, "{ids} ids");
     }
+}
+
+/// A fold frees neither the waiting ids nor the room for replies, which comes and goes with the calls.
+#[test]
+fn a_backlog_for_more_ids_than_fit_is_folded_only_as_its_ids_finish() {
+    const IDS: usize = 3_000;
+    let limits = WorkerLimits { memory_bytes: MEMORY_BYTES, usual_reply_bytes: 16 * 1024, ..limits() };
+    let mut bench = Bench::new(1, limits, module(wake));
+    let mut endpoint = endpoint();
+
+    let mut ids = (0..IDS).map(|id| address("remote/a", &id.to_string())).peekable();
+    while ids.peek().is_some() || !bench.calls.is_empty() {
+        while let Some(id) = ids.next_if(|_| bench.workers[0].account.is_intake_open()) {
+            bench.send(&id, "leaf");
+        }
+        bench.live();
+        for _ in 0..bench.calls.len() {
+            bench.end_call(|body| endpoint.answer(body));
+        }
+        bench.live();
+    }
+
+    assert_eq!(invocations(&mut bench), IDS as u64);
+    let folds = bench.counter(0, "fold-wanted");
+    let ids_of_step = MEMORY_BYTES / 20 / INSTANCE_BYTES;
+    assert!(folds <= 2 * (IDS / ids_of_step) as u64, "{folds} folds");
 }
 
 #[test]

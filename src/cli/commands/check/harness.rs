@@ -20,7 +20,6 @@ use fogfun_module::{DeclaredSettings, Specification, has_same_broker};
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, Subscription};
 use fogfun_mqtt::format::{Undecoded, decode_for_entry, explained, outbox_of};
 use fogfun_mqtt::publish::ReceivedPublish;
-use fogfun_mqtt::routes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -112,7 +111,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
         had_by: Vec::new(),
     };
 
-    let matching = routes::matching(ingress.subscriptions(), &publish.topic);
+    let matching = ingress.subscriptions().matching(&publish.topic);
     let position = matching.take_while(|other| !std::ptr::eq(*other, entry)).count();
     let decoded = match decode_for_entry(entry, position, &publish, 0) {
         Ok(decoded) => decoded,

@@ -306,7 +306,7 @@ impl RecordConsoles {
     /// Each topic of an ingress, with the name of its broker.
     fn subscriptions(&self) -> impl Iterator<Item = (Option<&str>, &Subscription)> {
         let live = self.connections.iter().map(|it| (it.name.as_deref(), &it.subscriptions[..]));
-        let dry = self.dry_ingresses.iter().map(|it| (it.broker_name(), it.subscriptions()));
+        let dry = self.dry_ingresses.iter().map(|it| (it.broker_name(), &it.subscriptions()[..]));
         live.chain(dry).flat_map(|(broker, topics)| topics.iter().map(move |topic| (broker, topic)))
     }
 

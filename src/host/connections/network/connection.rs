@@ -18,6 +18,7 @@ use fogfun_disk::files::read_provided;
 use fogfun_mqtt::client::session::{ConnectionNumber, ConnectorInput};
 use fogfun_mqtt::config::{BrokerConfig, SessionConfig};
 use fogfun_process::failpoint::{self, FailPoint};
+use fogfun_process::unblock;
 use smol::Timer;
 
 use crate::connections::reactor::Reactor;
@@ -286,7 +287,7 @@ pub(crate) async fn open_peer(peer: &ConnectTarget) -> io::Result<Stream> {
 /// Reads the password for the next login. Without a usable file, returns `None`: the previous password stays.
 pub(crate) async fn read_password(file: Option<PathBuf>) -> Option<Secret> {
     let file = file?;
-    match smol::unblock(move || read_provided(&file).map_err(|error| (file, error))).await {
+    match unblock(move || read_provided(&file).map_err(|error| (file, error))).await {
         Ok(bytes) => Secret::from_file_content(bytes),
         Err((file, error)) => {
             log::warn!("{}: {error}; logging in with the previous password", file.display());

@@ -43,6 +43,7 @@ use fogfun_http::FullBody;
 use fogfun_http::client::{Headers, InvalidHeader};
 use fogfun_module::{DeclaredSettings, EndpointSecrets as _, Specification};
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};
 use hyper::{Request, Response};
 use rustls::ClientConfig;
@@ -268,9 +269,7 @@ impl Endpoint {
         {
             self.read_at.set(Instant::now());
             let declared = declared.clone();
-            if let Some(config) =
-                smol::unblock(move || declared.read_again(&|path| std::fs::read(path))).await
-            {
+            if let Some(config) = unblock(move || declared.read_again(&|path| std::fs::read(path))).await {
                 *self.headers.borrow_mut() = Rc::new(Headers::new(&config.transport));
                 *self.route.files.borrow_mut() = config.transport.tls.clone();
             }

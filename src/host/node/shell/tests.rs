@@ -36,7 +36,7 @@ pub(crate) fn session(
         keep_alive: Duration::from_secs(60),
         receive_maximum: 100,
         packet_bytes_max: 65_536,
-        role: Role::Ingress { subscriptions: vec![] },
+        role: Role::Ingress { subscriptions: vec![].into() },
         shared: None,
         is_at_hub: false,
     })

@@ -36,6 +36,7 @@ use fogfun_mqtt::client::reconnect::RECONNECT;
 use fogfun_mqtt::codec::{Packet, Publish, Will};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot, Qos, SessionConfig};
 use fogfun_process::inbox::Inbox;
+use fogfun_process::unblock;
 use fogfun_worker::io::Broadcast;
 use smol::{LocalExecutor, Timer};
 
@@ -183,11 +184,9 @@ impl MetricsPublisher {
         if self.choice.root() == MetricsRoot::Plain {
             let data = self.data.clone();
             let broker = self.config.broker.clone();
-            smol::unblock(move || remember_plain(&data, &broker)).await.map_err(|error| {
-                ConnectionFailure {
-                    kind: AlarmKind::MetricsDisconnected,
-                    text: format!("{}: {error}", self.data.display()),
-                }
+            unblock(move || remember_plain(&data, &broker)).await.map_err(|error| ConnectionFailure {
+                kind: AlarmKind::MetricsDisconnected,
+                text: format!("{}: {error}", self.data.display()),
             })?;
             self.inbox.push(ShellEvent::Deliver(RoutedInput::EveryWorker(Broadcast::Notice(
                 ConnectorNotice::PlainMetrics,

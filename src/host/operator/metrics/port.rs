@@ -19,7 +19,7 @@ use fogfun_advice::probes::{self, StatusOutcome};
 use fogfun_core::admin::{AdminAnswer, AdminRequest, Status};
 use fogfun_http::server::answer;
 use fogfun_process::inbox::Inbox;
-use fogfun_process::{AbortOnPanic, SpawnError, spawn_thread};
+use fogfun_process::{AbortOnPanic, SpawnError, spawn_thread, unblock};
 use hyper::{Method, Request, Response, StatusCode};
 use smol::channel::{Receiver, Sender};
 use smol::lock::Mutex;
@@ -142,7 +142,7 @@ impl MetricsRoutes {
     async fn metrics(&self) -> Response<ResponseBody> {
         let page = match self.observe(METRICS_TIME_MAX).await {
             StatusOutcome::Starting => return line(StatusCode::SERVICE_UNAVAILABLE, "the node is starting"),
-            StatusOutcome::Answered(status) => metrics::page(&status, &smol::unblock(sensors::read).await),
+            StatusOutcome::Answered(status) => metrics::page(&status, &unblock(sensors::read).await),
             StatusOutcome::Silent(_) => {
                 return line(StatusCode::SERVICE_UNAVAILABLE, "the node does not answer");
             }

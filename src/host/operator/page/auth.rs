@@ -14,6 +14,7 @@ use std::{fs, thread};
 
 use fogfun_http::server::request::ErrorResponse;
 use fogfun_module::users::{PasswordFile, credentials};
+use fogfun_process::unblock;
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use ring::digest::{SHA256, digest};
@@ -139,7 +140,7 @@ impl Authenticator {
             drop(permit);
             is_right
         };
-        if !smol::unblock(check).await {
+        if !unblock(check).await {
             return Err(refused());
         }
 

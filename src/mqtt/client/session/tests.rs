@@ -67,8 +67,8 @@ pub(super) fn ingress(protocol: Protocol, qos: Qos, filters: &[&str]) -> Session
         id: IdSource::None,
         message_id: None,
     });
-    let subscriptions = subscriptions.collect();
-    config("test/in", protocol, Role::Ingress { subscriptions })
+    let subscriptions: Vec<_> = subscriptions.collect();
+    config("test/in", protocol, Role::Ingress { subscriptions: subscriptions.into() })
 }
 
 pub(super) fn egress(protocol: Protocol, qos: Qos) -> SessionConfig {

@@ -112,15 +112,17 @@ impl Members {
     pub(in crate::connector) fn subscribe(&self, session: &mut SessionConfig) {
         match &mut session.role {
             Role::Ingress { subscriptions } => {
+                let mut all = subscriptions.to_vec();
                 let mut births = BTreeSet::new();
                 for member in &self.members {
-                    subscriptions.extend_from_slice(member.config.subscriptions());
+                    all.extend_from_slice(member.config.subscriptions());
                     for topic in member.birth_topics() {
                         if births.insert(topic.clone()) {
-                            subscriptions.extend(birth_subscription(&topic));
+                            all.extend(birth_subscription(&topic));
                         }
                     }
                 }
+                *subscriptions = all.into();
             }
             // The session of an egress subscribes to the birth topics of its entities.
             Role::Egress(own) => {
@@ -212,9 +214,7 @@ impl Members {
                 worker.shared().post_at_once(egress.index, birth.into_value());
             }
         }
-        let reads = |config: &SessionConfig| {
-            config.subscriptions().iter().any(|topic| topic.pattern.filter_matches(&publish.topic))
-        };
+        let reads = |config: &SessionConfig| config.subscriptions().has_filter_for(&publish.topic);
         let ingress = self.ingresses.iter().map(|&it| &self.members[it]).find(|member| reads(&member.config));
         if ingress.is_none() && (!is_status || reads(owner)) {
             return Some(publish);

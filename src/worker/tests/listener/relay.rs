@@ -273,6 +273,20 @@ fn with_damaged_keys_the_listener_relays_qos_0_and_acknowledges_nothing() {
 }
 
 #[test]
+fn a_damaged_retained_value_is_reported_when_it_is_replaced() {
+    let mut rig = Rig::new();
+    rig.publish("t", "old", RETAIN);
+    let lamp = rig.subscriber(clean("lamp"), "t", 0);
+    assert_eq!(rig.drain(lamp), ["old"]);
+    rig.bench.fold();
+    rig.bench.damage(|key| matches!(key, Key::Listener { kind: KeyKind::Retained, .. }));
+
+    rig.publish("t", "new", RETAIN);
+    assert_eq!(rig.bench.events_of("listener-unread").len(), 1);
+    assert_eq!(rig.drain(lamp), ["new"]);
+}
+
+#[test]
 fn records_between_clients_count_as_traffic() {
     let (mut rig, _, switch) = house(clean("lamp"));
     rig.send(switch, [publish(0, 0, "lamp", "on"), publish(0, 0, "in/a", "x")].concat());

@@ -62,6 +62,35 @@ fn live_for(bench: &mut Bench, seconds: u64, mut answer: impl FnMut(&Bytes) -> C
 }
 
 #[test]
+fn a_tick_that_waits_for_room_behind_a_backlog_does_not_fold_each_epoch() {
+    let limits = WorkerLimits { memory_bytes: 256 * 1024, usual_reply_bytes: 1024, ..limits() };
+    let mut bench = Bench::new(1, limits, module(|_, _| Ok(())));
+    schedule(&mut bench, "test/a", "every: 1 s, ids: all");
+    let mut ids = (0..).map(|id| address("remote/a", &id.to_string()));
+    while bench.workers[0].has_room_to_list() {
+        bench.send(&ids.next().unwrap(), "count");
+        bench.live();
+    }
+    bench.pass_time(Duration::from_secs(1));
+    bench.live();
+    assert!(bench.workers[0].connectors.owes_page());
+
+    let before = bench.counter(0, "fold-wanted");
+    for id in ids.take(20) {
+        bench.send(&id, "count");
+        bench.live();
+    }
+    assert!(bench.counter(0, "fold-wanted") <= before + 1);
+
+    let mut endpoint = counter();
+    while !bench.calls.is_empty() {
+        bench.end_call(|body| endpoint.answer(body));
+        bench.live();
+    }
+    assert!(bench.workers[0].has_room_to_list());
+}
+
+#[test]
 fn a_function_that_is_down_gets_one_page_and_later_the_rest() {
     for workers in [1, 3] {
         let mut endpoint = counter();
