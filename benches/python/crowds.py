@@ -109,9 +109,10 @@ class Home:
             return bool(self.worker()["messages_delayed"] == meters)
 
         until("each meter has its timer", is_done, seconds=900, pause=0.5)
+        seconds = cpu_seconds([self.pid]) - before
         node = self.status()["node"]
         return {
-            "a reading of the backlog: CPU time": f"{(cpu_seconds([self.pid]) - before) / meters * 1e6:.0f} µs",
+            "a reading of the backlog: CPU time": f"{seconds / meters * 1e6:.0f} µs",
             "its bytes": f"{node['store']['bytes_written'] / meters / 1000:.1f} kB",
             "compactions": str(node["control"]["folds"]),
             "the most memory of its own": f"{max(own_bytes) / 1e6:.0f} MB",

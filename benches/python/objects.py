@@ -96,7 +96,7 @@ def count_instructions(name: str, arguments: argparse.Namespace) -> list[float]:
     """Returns each thread's instructions for a record."""
     case = CASES[name]
     with Bed() as bed:
-        node, load = start(bed, case, [*CALLGRIND, arguments.objects])
+        node, load = start(bed, case, [*CALLGRIND, copy_for_valgrind(bed, arguments.objects)])
         flush_journal(bed, arguments.objects)
         bed.run("callgrind_control", "--instr=on", node).check_returncode()
         send(load, case.records, case.at_once)
@@ -110,6 +110,15 @@ def count_instructions(name: str, arguments: argparse.Namespace) -> list[float]:
             total = re.findall(r"^totals: (\d+)", profile.read_text(), re.MULTILINE)[0]
             counts.append(int(total) / case.records)
         return counts
+
+
+def copy_for_valgrind(bed: Bed, binary: str) -> str:
+    """The node starts Python through its own binary, but under Valgrind `/proc/self/exe` is Valgrind's."""
+    path_of_same_length = "./own-binary-1"
+    copy = bed.directory / path_of_same_length
+    copy.write_bytes(Path(binary).read_bytes().replace(b"/proc/self/exe", path_of_same_length.encode()))
+    copy.chmod(0o700)
+    return str(copy)
 
 
 def flush_journal(bed: Bed, program: str) -> None:
@@ -132,7 +141,8 @@ def start(bed: Bed, case: Case, program: list[str]) -> tuple[int, Load]:
     """Returns the node's process and its client, when each id has had a reading."""
     port = bed.port()
     bed.write("module.yaml", LISTENER % port + case.module)
-    bed.write("app.py", HEAD + "".join(CLASS % {"kind": kind} for kind in range(HOUSE_CLASSES)))
+    if case.module == APP:
+        bed.write("app.py", HEAD + "".join(CLASS % {"kind": kind} for kind in range(HOUSE_CLASSES)))
     command = [*program, "run", "module.yaml", "--board", "generic", "--page", "off"]
     node = bed.start("node", *command, env=os.environ | {"OBJECTS": case.functions}, preexec_fn=hide_auxv)
     await_line(bed, "node", "ready")

@@ -46,8 +46,10 @@ pub enum DataFeature {
     /// Failed continuations that name their object, dead letters for the timers of ended objects, and objects
     /// that end in place.
     WholeEndings = 18,
+    /// The further readings of a sliding window's step, in a state of their own.
+    WindowSteps = 19,
     /// A new feature goes before this variant.
-    End = 19,
+    End = 20,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.

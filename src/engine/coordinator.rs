@@ -596,8 +596,8 @@ const STAMP_EVERY: Duration = Duration::from_secs(600);
 /// On storage that does not wear, the longest time that a change of a connector's session waits to share a
 /// write with other log entries before it is written alone.
 const ENTRY_WAIT_WITHOUT_WEAR: Duration = Duration::from_millis(500);
-/// The least time between a sync and one that only stores changes of sessions. A broker's answers to the records
-/// that the first sync has released arrive within it, and then share the second.
+/// The least time between a sync and one that only stores changes of sessions. A broker's answers to the
+/// records that the first sync has released arrive within it, and then share the second.
 const RECORD_PAUSE_MIN: Duration = Duration::from_millis(1);
 /// The waits before a failed write or log compaction is retried.
 const RETRY: Backoff = Backoff::millis(100, 5_000);

@@ -43,8 +43,8 @@ impl IngressTopics {
     }
 
     /// Returns the entries that get a record published on `name`. A record does not show whether it was
-    /// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that filter
-    /// get it; otherwise only unshared ones do.
+    /// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that
+    /// filter get it; otherwise only unshared ones do.
     pub fn matching(&self, name: &str) -> impl Iterator<Item = &Subscription> {
         let mut first: Option<&TopicPattern> = None;
         let topics = self.with_filter_for(name).map(|(_, topic)| topic);

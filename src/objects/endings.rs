@@ -189,7 +189,7 @@ fn advance(
         && let Some(name) = by_size.get(ended.turn)
     {
         ended.turn += 1;
-        ended.waiting = ended.states.remove(*name).map_or(Vec::new(), |it| last_messages(name, it.bytes()));
+        ended.waiting = last_messages(name, ended);
         ended.asks_left = ended.asks_left.max(ASKS + ASKS_PER_MESSAGE * ended.waiting.len());
     }
 

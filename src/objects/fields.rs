@@ -20,7 +20,7 @@ use smol_str::SmolStr;
 
 use crate::Result;
 use crate::class::Field;
-use crate::encoding::{Slot, has_null, json_value, pack};
+use crate::encoding::{Slot, json_value, pack};
 use crate::shape::Shape;
 
 /// The fields of an object. [`#[derive(State)]`](derive@crate::State) implements this.
@@ -227,11 +227,7 @@ impl StoredField {
         if self.is_none_absent && json == b"null" {
             return Ok(None);
         }
-        // Check that the JSON can be read back: NaN is written as `null`, and serde's attributes may omit a
-        // required key.
-        if has_null(json) || json.contains(&b'{') {
-            slot.check(json).map_err(|error| self.not_read_back(error))?;
-        }
+        slot.check(json).map_err(|error| self.not_read_back(error))?;
         Ok(Some(if self.is_json { json_value(JSON_TYPENAME, json) } else { pack(json) }))
     }
 

@@ -6,6 +6,7 @@
 //! | to | see |
 //! |---|---|
 //! | declare an object | [`State`](derive@State), [`function`] |
+//! | keep the last readings | [`History`] |
 //! | run objects | [`App`] |
 //! | send messages, set timers, ask and publish | [`Cx`] |
 //! | reach a topic, a web service or blocking work | [`Output`], [`Service`], [`Task`] |
@@ -49,6 +50,7 @@ pub mod examples;
 mod fields;
 mod garbled_keys;
 mod harness;
+mod history;
 mod lenient;
 mod message_ids;
 mod object;
@@ -71,6 +73,7 @@ pub use fields::State;
 use fogfun_core::FunctionError;
 pub use fogfun_macros::{State, function};
 pub use harness::{Effects, Harness, Sent};
+pub use history::History;
 pub use object::Object;
 pub use outputs::{FilledOutput, Output, Request, Service, Task};
 pub use questions::{Answer, Ask};
@@ -88,7 +91,7 @@ pub mod prelude {
     };
 
     pub use crate::{Answer, App, Call, Cx, Harness, Object, Output, Reply, Result, Service, State, Task};
-    pub use crate::{function, refuse, reject};
+    pub use crate::{History, function, refuse, reject};
 }
 
 /// What the code of the macros uses. It may change in any version.

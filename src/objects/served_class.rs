@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
+use fogfun_core::function::steps::step_name;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::{Context, TypeName};
 use serde_json::Value;
@@ -170,9 +171,9 @@ impl ServedClass {
     }
 
     pub(crate) fn states(&self) -> impl Iterator<Item = SmolStr> {
-        let others =
-            self.class.methods.iter().filter_map(Method::windows).chain([QUESTIONS_STATE, TASKS_STATE]);
-        self.fields.iter().map(|field| field.state.clone()).chain(others.map(SmolStr::new_static))
+        let windows = self.class.methods.iter().filter_map(Method::windows);
+        let others = windows.clone().chain([QUESTIONS_STATE, TASKS_STATE]).map(SmolStr::new_static);
+        self.fields.iter().map(|field| field.state.clone()).chain(others).chain(windows.filter_map(step_name))
     }
 
     /// Whether the object has a stored value, or an entry in one of its tables.

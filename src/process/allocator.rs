@@ -1,7 +1,7 @@
 //! Settings of the C library's allocator, which serves both Rust and LMDB.
 //!
-//! In static builds, mimalloc replaces `malloc`. Theirs would be Zig's, which rounds each size up to a power of
-//! two and never returns small blocks.
+//! In static builds, mimalloc replaces `malloc`. Theirs would be Zig's, which rounds each size up to a power
+//! of two and never returns small blocks.
 
 /// Makes the allocator return large buffers to the kernel when they are freed.
 ///

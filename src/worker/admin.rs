@@ -118,7 +118,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     return Ok(AdminReply::Done { count: 0 });
                 }
                 let clients = self.clients_of_state(now, &parse_address(&function_type, &id)?, &name)?;
-                self.change_state(now, [&function_type, &id, &name], Change::Clear)?;
+                self.replace_state(now, [&function_type, &id, &name], Change::Clear)?;
                 for client in clients {
                     self.fail_client(now, client);
                 }
@@ -430,8 +430,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let expires_in_ms = before.first().and_then(|entry| entry.expires_in_ms);
         value.expires_at_ms = expires_in_ms.map(|after| now.as_millis().saturating_add(after));
         let change = Change::Put { subkey: Payload::EMPTY, value };
-        self.change_state(now, [function_type, id, name], change)?;
+        self.replace_state(now, [function_type, id, name], change)?;
         Ok(AdminReply::State { entries: before, next: None })
+    }
+
+    /// Sets or deletes a state. If it has open windows, their step goes with them.
+    fn replace_state(&mut self, now: Instant, state: [&str; 3], change: Change) -> Result<(), TaskError> {
+        let [function_type, id, _] = state;
+        let step = self.search(now).step_of(state)?;
+        self.change_state(now, state, change)?;
+        step.map_or(Ok(()), |(name, _)| self.change_state(now, [function_type, id, &name], Change::Clear))
     }
 
     /// Sends an operator's message to a function. It is refused whenever the node would not accept a record.

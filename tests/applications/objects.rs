@@ -2,7 +2,6 @@
 //!
 //! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
 
-use std::collections::VecDeque;
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -510,7 +509,7 @@ impl Price {
 /// The counterpart of benches/python/histories_app.py.
 #[derive(Default, State)]
 struct Machine {
-    recent: VecDeque<(f64, f64)>,
+    recent: History<(f64, f64), 6_000>,
 }
 
 #[function("plant/machine")]
@@ -519,10 +518,9 @@ impl Machine {
     fn reading(&mut self, sample: (f64, f64)) -> Result {
         if self.recent.is_empty() {
             let items = std::env::var("ITEMS").map_err(|error| error.to_string())?;
-            self.recent.resize(items.parse()?, sample);
+            (0..items.parse()?).try_for_each(|_: usize| self.recent.push(sample))?;
         }
-        self.recent.pop_front();
-        self.recent.push_back(sample);
-        Ok(())
+        self.recent.pop_front()?;
+        self.recent.push(sample)
     }
 }

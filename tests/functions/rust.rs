@@ -5,6 +5,7 @@ mod crates;
 mod daily_timer;
 mod deliveries;
 mod edits;
+mod histories;
 mod inputs;
 mod nodes;
 mod questions;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::value::TypedValue;
 use crate::value::message::Headers;
@@ -54,6 +54,11 @@ pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Optio
 }
 
 fn state(state: &Value, time: &dyn Fn(u64) -> String) -> Option<String> {
+    if let Some(span) = state.get("span") {
+        let step = json!({"start": span[0], "end": span[1], "value": state["value"]});
+        return Some(format!("further readings for the open windows: {}", window(&step, time)?));
+    }
+
     let open = state["open"].as_array()?;
     let Some(first) = open.first() else { return Some("no open window".to_owned()) };
     let more = if open.len() > 1 { format!(", and {} more", open.len() - 1) } else { String::new() };
@@ -93,6 +98,11 @@ mod tests {
             "open window: count 2, mean 2.5 (from 1s to 2s), and 1 more"
         );
         assert_eq!(text(STATE_TYPENAME, &state[..30]).unwrap(), "open windows");
+        let step = r#"{"span":[1000,2000],"value":{"count":2,"sum":5.0,"first_time":1001}}"#;
+        assert_eq!(
+            text(STATE_TYPENAME, step).unwrap(),
+            "further readings for the open windows: count 2, mean 2.5 (from 1s to 2s)"
+        );
         let closed = r#"{"windows":"hours","closed":{"start":0,"end":1000,"value":["a"]}}"#;
         assert_eq!(text(MESSAGE_TYPENAME, closed).unwrap(), r#"window hours: ["a"] (from 0s to 1s)"#);
         let timer = r#"{"windows":"hours","due":1790000000000}"#;

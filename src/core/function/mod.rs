@@ -55,7 +55,7 @@ pub use table::{PersistedTable, Subkey, TableKey};
 pub use tick::Tick;
 pub use value::PersistedValue;
 #[doc(hidden)]
-pub use windows::{MESSAGE_TYPENAME as WINDOWS_TYPENAME, removals, sender_of as windows_of};
+pub use windows::{MESSAGE_TYPENAME as WINDOWS_TYPENAME, removals, sender_of as windows_of, steps};
 pub use windows::{Summary, Window, WindowError, Windows};
 
 use crate::value::TypedValue;

@@ -17,13 +17,15 @@
 //! confirms the jump.
 //!
 //! A closed window is sent as a message, so that a failure of its handler undoes neither readings nor other
-//! windows. This file checks readings and makes the effects. `state` decides what closes, and `calendar`
-//! where windows begin. `src/python/fogfun/_windows` follows the same rules.
+//! windows. This file checks readings and makes the effects. `state` decides what closes, `calendar`
+//! where windows begin, and `steps` keeps sliding windows cheap. `src/python/fogfun/_windows` follows the
+//! same rules.
 
 mod calendar;
 mod open_window;
 pub mod removals;
 mod state;
+pub mod steps;
 mod summary;
 mod weights;
 
@@ -37,15 +39,18 @@ use jiff::{Timestamp, ZonedDateTime};
 use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 use state::{AHEAD_MS_MAX, GRACE_MS, LinkState, STEPS_MAX, State, Timer, WAITED_MS};
+use steps::{Step, step_name, with_step};
 pub use summary::Summary;
 
-use crate::admin::windows::is_away;
+use crate::admin::windows::{STATE_TYPENAME, is_away};
 use crate::function::value::state_name;
 use crate::function::{Context, FunctionError, PersistedValue};
 use crate::state::key::CONNECTOR_TYPE;
+use crate::support::DataFeature;
 use crate::value::time_text::ParsedTime;
-use crate::value::{TypedValue, json};
+use crate::value::{TypedValue, Value as _, json};
 
 /// The type name of the timers and closed windows that an id sends to itself.
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
@@ -266,8 +271,61 @@ impl Windows<Summary> {
         time: Option<Timestamp>,
         number: f64,
     ) -> Result<(), WindowError> {
+        let suits_step = !self.is_weighted && number.abs() < steps::NUMBER_MAX;
+        if suits_step && self.count_in_step(context, time, number)? {
+            return Ok(());
+        }
+
         let held = self.is_weighted.then_some(number);
         self.count(context, time, held, |summary, time_ms| Summary::with(summary, number, time_ms))
+    }
+
+    /// Returns whether the reading could be added to a [step](steps).
+    fn count_in_step(
+        &self,
+        context: &mut Context<'_>,
+        time: Option<Timestamp>,
+        number: f64,
+    ) -> Result<bool, WindowError> {
+        let slides = self.calendar.size_ms() > self.calendar.step_ms();
+        if !slides || !context.node_has(DataFeature::WindowSteps) {
+            return Ok(false);
+        }
+        let Some(name) = step_name(self.name) else { return Ok(false) };
+        let Some(mut step) = self.step(context, &name, time)? else { return Ok(false) };
+
+        let time_ms = self.reading_time_ms(context, &step.head, time)?;
+        if !step.span().contains(&time_ms) || step.head.may_close(time_ms, self.lateness_ms) {
+            return Ok(false);
+        }
+
+        let waiting = step.head.timer();
+        step.value = Some(Summary::with(step.value, number, time_ms)?);
+        self.move_clock(context, &mut step.head, time, time_ms);
+        context.store(&name, Some(TypedValue::new(STATE_TYPENAME, json::encode(STATE_TYPENAME, &step))))?;
+        set_timer(self.name, context, step.head.timer().filter(|timer| Some(*timer) != waiting))?;
+        Ok(true)
+    }
+
+    /// Returns the step that is stored as `name`, or else a new one for a reading at `time`.
+    fn step(
+        &self,
+        context: &mut Context<'_>,
+        name: &SmolStr,
+        time: Option<Timestamp>,
+    ) -> Result<Option<Step>, WindowError> {
+        let base_bytes = context.stored(&SmolStr::new_static(self.name), |stored| stored.value.len())?;
+        let Some(base_bytes) = base_bytes else { return Ok(None) };
+        if let Some(step) = context.stored(name, |stored| Step::decode(&stored.value, base_bytes))? {
+            return Ok(step.filter(|step| step.grid == self.calendar.durations_ms()));
+        }
+
+        let state = self.load(context)?;
+        let time_ms = self.reading_time_ms(context, &state, time)?;
+        let mut spans = self.calendar.spans_at(time_ms, context.now().time_zone());
+        spans.retain(|span| span.end > state.closed_until_ms());
+        let grid = self.calendar.durations_ms();
+        Ok(if spans.is_empty() { None } else { state.begin_step(time_ms, &spans, grid, base_bytes) })
     }
 }
 
@@ -315,7 +373,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
                 let occurrences = || now.time_zone().to_ambiguous_timestamp(local);
                 let first = occurrences().compatible().map_err(|_| unusable())?;
                 let last = occurrences().later().map_err(|_| unusable())?;
-                let state = self.state().get_or_default(context)?;
+                let state = self.load(context)?;
                 Ok(state.nearer_occurrence(first, last, now.timestamp().as_millisecond()))
             }
         }
@@ -331,12 +389,10 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         held: Option<f64>,
         update: impl Fn(Option<A>, i64) -> Result<A, WindowError>,
     ) -> Result<(), WindowError> {
-        let mut state = self.state().get_or_default(context)?;
+        let mut state = self.load(context)?;
         let now = context.now();
         let zone = now.time_zone();
-        let now_ms = now.timestamp().as_millisecond();
-        let time_ms = time.map_or_else(|| self.arrival_time_ms(context, &state), Timestamp::as_millisecond);
-        self.check_time(time_ms, now_ms, zone)?;
+        let time_ms = self.reading_time_ms(context, &state, time)?;
 
         let mut spans = self.calendar.spans_at(time_ms, zone);
         let closed = spans.extract_if(.., |span| span.end <= state.closed_until_ms()).last();
@@ -361,6 +417,31 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         state.hold(held, time_ms);
 
         let waiting = state.timer();
+        let closed = self.move_clock(context, &mut state, time, time_ms);
+        Ok(apply(self.name, context, state, closed, waiting)?)
+    }
+
+    fn reading_time_ms<B>(
+        &self,
+        context: &Context<'_>,
+        state: &State<B>,
+        time: Option<Timestamp>,
+    ) -> Result<i64, WindowError> {
+        let now = context.now();
+        let time_ms = time.map_or_else(|| self.arrival_time_ms(context, state), Timestamp::as_millisecond);
+        self.check_time(time_ms, now.timestamp().as_millisecond(), now.time_zone())?;
+        Ok(time_ms)
+    }
+
+    /// Advances the id's clock after a reading, and returns the windows that this closes.
+    fn move_clock<B>(
+        &self,
+        context: &Context<'_>,
+        state: &mut State<B>,
+        time: Option<Timestamp>,
+        time_ms: i64,
+    ) -> Vec<Open<B>> {
+        let now_ms = context.now().timestamp().as_millisecond();
         // An arrival is no outlier, however long its record has waited.
         let seen_ms = if time.is_some() { time_ms.min(now_ms) } else { now_ms };
         let believed_ms = state.believed_time_ms(seen_ms, self.calendar.step_ms(), now_ms);
@@ -369,12 +450,11 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         // The timer waits for delayed readings only if they have timestamps. A reading without one is counted
         // at its arrival, so it could not enter an earlier window anyway.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
-        let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
-        Ok(apply(self.name, context, state, closed, waiting)?)
+        state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms)
     }
 
     /// The time of a reading without a timestamp. Such a reading is never late because its record has waited.
-    fn arrival_time_ms(&self, context: &Context<'_>, state: &State<A>) -> i64 {
+    fn arrival_time_ms<B>(&self, context: &Context<'_>, state: &State<B>) -> i64 {
         let now = context.now();
         let now_ms = now.timestamp().as_millisecond();
         // A tick's handler measures when it runs.
@@ -423,7 +503,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
             let end = Timestamp::from_millisecond(end_ms)?.to_zoned_datetime(now.time_zone().clone());
             return Ok(Some(Window { start, end, value, weighted_mean: weight.map(Weight::mean) }));
         }
-        let mut state = self.state().get_or_default(context)?;
+        let mut state = self.load(context)?;
         if let Some(timer) = state.timer().filter(|timer| Some(timer.due_ms) == message.due_ms) {
             let link = if is_away(context.headers()) { LinkState::Away } else { LinkState::Reached };
             let now_ms = now.timestamp().as_millisecond();
@@ -433,8 +513,16 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         Ok(None)
     }
 
-    fn state(&self) -> PersistedValue<State<A>> {
-        PersistedValue::new(self.name)
+    /// Returns the state of the open windows, with the readings of its step.
+    fn load(&self, context: &mut Context<'_>) -> Result<State<A>, FunctionError> {
+        if let Some(name) = step_name(self.name)
+            && let Some(step) = context.stored(&name, |stored| stored.value.clone())?
+            && let Some(Some(joined)) =
+                context.stored(&SmolStr::new_static(self.name), |stored| with_step(&stored.value, &step))?
+        {
+            return Ok(State::decode(&joined)?);
+        }
+        PersistedValue::new(self.name).get_or_default(context)
     }
 }
 
@@ -482,14 +570,24 @@ fn apply<A: Serialize + DeserializeOwned>(
 ) -> Result<(), FunctionError> {
     let new_timer = state.timer().filter(|timer| Some(*timer) != waiting);
     PersistedValue::<State<A>>::new(name).set(context, state)?;
+    if let Some(step) = step_name(name)
+        && context.stored(&step, |_| ())?.is_some()
+    {
+        context.store(&step, None)?;
+    }
 
     let address = context.self_address();
     for window in closed {
         context.send(address.clone(), encode(&Message { closed: Some(window), ..Message::new(name) }))?;
     }
 
-    let Some(Timer { due_ms, awaits_link, .. }) = new_timer else { return Ok(()) };
-    let timer = encode(&Message::<A> { due_ms: Some(due_ms), awaits_link, ..Message::new(name) });
+    set_timer(name, context, new_timer)
+}
+
+fn set_timer(name: &str, context: &mut Context<'_>, timer: Option<Timer>) -> Result<(), FunctionError> {
+    let Some(Timer { due_ms, awaits_link, .. }) = timer else { return Ok(()) };
+    let address = context.self_address();
+    let timer = encode(&Message::<()> { due_ms: Some(due_ms), awaits_link, ..Message::new(name) });
     if due_ms <= context.now().timestamp().as_millisecond() {
         // A message follows the waiting records as a timer does, but precedes the other overdue timers.
         return context.send(address.clone(), timer);

@@ -88,6 +88,12 @@ fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result
     let whole_ticket = std::mem::take(&mut answer.ticket);
     let quote = std::mem::take(&mut answer.question);
     let (ticket, mut suffix) = whole_ticket.rsplit_once('.').unwrap_or_default();
+    if let Ok(number) = suffix.parse()
+        && OpenQuestions::put_answer(context, ticket, number, &answer)?
+    {
+        return Ok(Vec::new());
+    }
+
     let bytes = answer.to_value().bytes().len();
     let mut questions = OpenQuestions::load(context)?;
 

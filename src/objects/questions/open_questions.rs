@@ -1,10 +1,14 @@
 //! The state `_questions`, which has each open question of an object under the question's id, its ticket.
 //!
+//! While a question has a long list of answers, the state has the layout of
+//! `src/python/fogfun/_questions/open_questions.py`. An answer is then put in without reading the others.
+//!
 //! Invariants:
 //! - An object without open questions has no state `_questions`.
 //! - The state keeps room for a short failure in place of each answer that has yet to come.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
@@ -13,13 +17,14 @@ use fogfun_core::connector::replies::{FAILURE_TYPENAME, REPLY_TYPE, refusal};
 use fogfun_core::function::owner::Owner;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
+use memchr::{memchr, memchr_iter, memmem};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use smol_str::SmolStr;
 
 use crate::Result;
 use crate::call::StoredCall;
-use crate::encoding::{json_value, pack};
+use crate::encoding::{json_value, on_one_line, pack};
 
 pub(crate) const QUESTIONS_STATE: &str = fogfun_core::admin::questions::STATE;
 pub(super) const TIMED_OUT: &str = "the timeout has passed";
@@ -27,6 +32,7 @@ const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
 /// The bytes reserved for each pending answer: enough to replace `null` by the longest failure that the
 /// asking object itself stores, such as a timeout.
 const FAILURE_BYTES: usize = 100;
+const LONG_LIST: usize = 16;
 
 pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
 
@@ -82,17 +88,89 @@ impl OpenQuestions {
     /// The bytes by which the open questions, with room for their missing answers, exceed the size limit on a
     /// state. If they fit, so does the message to each continuation.
     pub(super) fn excess(&self, context: &Context<'_>) -> Result<usize> {
-        let bytes = CONTINUATION_TYPENAME.len() + serde_json::to_vec(&self.0)?.len();
-        Ok((bytes + self.awaited() * FAILURE_BYTES).saturating_sub(context.value_bytes_max()))
+        Ok(excess(context, self.encode()?.len(), self.awaited()))
     }
 
     pub(super) fn store(&self, context: &mut Context<'_>) -> Result {
-        let json = serde_json::to_vec(&self.0)?;
+        let json = self.encode()?;
         context.store(&STATE, (!self.0.is_empty()).then(|| json_value(STATE_TYPENAME, &json)))
+    }
+
+    fn encode(&self) -> Result<Vec<u8>> {
+        if self.0.values().all(|open| open.answers.len() < LONG_LIST) {
+            return Ok(serde_json::to_vec(&self.0)?);
+        }
+
+        let mut lines = Vec::new();
+        for (ticket, open) in &self.0 {
+            lines.push(line_key(ticket)? + &open.line()?);
+        }
+        Ok(format!("{{{}\n}}", lines.join(",")).into_bytes())
+    }
+
+    /// Stores an answer, and returns true, if it belongs to a long list that waits for others too and has
+    /// room.
+    pub(super) fn put_answer(
+        context: &mut Context<'_>,
+        ticket: &str,
+        number: usize,
+        answer: &RawAnswer,
+    ) -> Result<bool> {
+        let Some(stored) = context.stored(&STATE, |stored| stored.value.clone())? else { return Ok(false) };
+        let Some((place, last_tab)) = find_place(&stored, &line_key(ticket)?, number) else {
+            return Ok(false);
+        };
+
+        let answer = on_one_line(&serde_json::to_string(answer)?);
+        let json = [
+            &stored[..place.start],
+            answer.as_bytes(),
+            &stored[place.end..last_tab],
+            &stored[last_tab + 1..],
+        ]
+        .concat();
+        if excess(context, json.len(), memchr_iter(b'\t', &json).count()) > 0 {
+            return Ok(false);
+        }
+        context.store(&STATE, Some(json_value(STATE_TYPENAME, &json)))?;
+        Ok(true)
     }
 }
 
+fn excess(context: &Context<'_>, bytes: usize, awaited: usize) -> usize {
+    (CONTINUATION_TYPENAME.len() + bytes + awaited * FAILURE_BYTES).saturating_sub(context.value_bytes_max())
+}
+
+fn line_key(ticket: &str) -> Result<String> {
+    Ok(format!("\n{}: ", serde_json::to_string(ticket)?))
+}
+
+/// Finds the `null` of an awaited answer and the last tab of its line, unless it is the last awaited one.
+fn find_place(stored: &[u8], key: &str, number: usize) -> Option<(Range<usize>, usize)> {
+    let start = memmem::find(stored, key.as_bytes())? + key.len();
+    let line = &stored[start..start + memchr(b'\n', &stored[start..])?];
+    let line = line.strip_suffix(b",").unwrap_or(line);
+    let mut returns = memchr_iter(b'\r', line).skip(number.checked_mul(2)?);
+    let place = start + returns.next()? + 1..start + returns.next()?;
+    (&stored[place.clone()] == b"null" && line.ends_with(b"\t\t")).then_some((place, start + line.len() - 1))
+}
+
 impl StoredQuestion {
+    /// Returns its JSON with each answer between two carriage returns, and a tab for each awaited one.
+    fn line(&self) -> Result<String> {
+        let mut others: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(&serde_json::to_vec(self)?)?;
+        others.remove("answers");
+        let mut others = on_one_line(&serde_json::to_string(&others)?);
+        others.pop();
+
+        let mut answers = Vec::new();
+        for answer in &self.answers {
+            answers.push(format!("\r{}\r", on_one_line(&serde_json::to_string(answer)?)));
+        }
+        let tabs = "\t".repeat(self.answers.iter().filter(|answer| answer.is_none()).count());
+        Ok(format!("{others},\"answers\":[{}]}}{tabs}", answers.join(",")))
+    }
+
     /// Returns the message that runs the `#[then]` method of the fully answered question.
     pub(crate) fn continuation(&self) -> Result<TypedValue> {
         Ok(json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?))

@@ -10,8 +10,10 @@ use std::ops::ControlFlow;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
 use fogfun_core::admin::ended;
+use fogfun_core::admin::windows;
 use fogfun_core::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter, StoredStates};
 use fogfun_core::function::effects::StateValue;
+use fogfun_core::function::steps;
 use fogfun_core::journal::StoredState;
 use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_core::limits::Limit;
@@ -21,6 +23,7 @@ use fogfun_core::state::value::{decode_state, encode_state};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, Builtin, TypeName};
 use fogfun_core::wiring::Wiring;
+use smol_str::SmolStr;
 
 use crate::damage::unless_damaged;
 use crate::dead_letters::DeadLetters;
@@ -390,12 +393,24 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
 
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, TaskError> {
-        let mut has_entries = false;
-        self.visit_states(&SearchFilter::from_state(state), &[], PageBoundary::Entry, &mut |_, _| {
-            has_entries = true;
+        Ok(self.first_value(state)?.is_some())
+    }
+
+    fn first_value(&self, state: [&str; 3]) -> Result<Option<StateValue>, TaskError> {
+        let mut first = None;
+        self.visit_states(&SearchFilter::from_state(state), &[], PageBoundary::Entry, &mut |_, value| {
+            first = Some(value);
             SearchControl::Stop
         })?;
-        Ok(has_entries)
+        Ok(first)
+    }
+
+    /// If a state has open windows with a [step](steps), returns the name and the value of that step's state.
+    pub(crate) fn step_of(&self, state: [&str; 3]) -> Result<Option<(SmolStr, StateValue)>, TaskError> {
+        let [function_type, id, name] = state;
+        let Some(name) = steps::step_name(name) else { return Ok(None) };
+        let step = self.first_value([function_type, id, &name])?;
+        Ok(step.filter(|step| step.typename == windows::STATE_TYPENAME).map(|step| (name, step)))
     }
 
     /// Counts a page of ids by function type. For functions in programs it also counts the state names,

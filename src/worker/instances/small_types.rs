@@ -1,5 +1,5 @@
-//! Remembers which ids a function type has, if it has few. Keys sort by id before type, so a scan for one type
-//! would otherwise read the states of all others each time.
+//! Remembers which ids a function type has, if it has few. Keys sort by id before type, so a scan for one
+//! type would otherwise read the states of all others each time.
 //!
 //! Invariants:
 //! - A known type's ids include those of all its instances in memory. States are written only through an

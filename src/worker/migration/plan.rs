@@ -71,7 +71,7 @@ impl MigrationPlan {
         let mut changed = Vec::new();
         let mut is_found = false;
         for mut ended in ended::objects(content) {
-            if let Some(value) = ended.states.remove(name) {
+            if let Some(value) = ended.take_state(name) {
                 ended.states.extend(new_name.map(|new_name| (new_name.into(), value)));
                 is_found = true;
             }

@@ -22,8 +22,10 @@ use std::ops::ControlFlow;
 use embassy_time::Instant;
 use fogfun_core::admin::Action;
 use fogfun_core::admin::ended::{self, overtakes};
+use fogfun_core::admin::windows;
 use fogfun_core::connector::flink_move::{IS_MOVING, MovePhase};
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
+use fogfun_core::function::steps;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Key, address_of};
@@ -250,6 +252,7 @@ impl MigrationSweep {
         let (page, next) = context.read_states(target, &self.cursor)?;
         for state in page.chunk_by(|one, other| one.address == other.address && one.name == other.name) {
             if context.has_counterpart(&state[0], &self.plan.source)? {
+                context.take_step(&state[0])?;
                 for entry in state {
                     context.change(
                         &entry.address,
@@ -270,7 +273,13 @@ impl MigrationSweep {
         let (page, next) = context.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
-            let StateEntry { address, name, subkey, value } = entry;
+            // The step of open windows moves with its function type, but not with their name.
+            let step = if self.plan.source.name.is_some() { context.take_step(&entry)? } else { None };
+            let StateEntry { address, name, subkey, mut value } = entry;
+            if let Some(joined) = step.and_then(|step| steps::with_step(&value.value, &step.value)) {
+                value.value = joined.into();
+            }
+
             context.change(&address, &name, Change::Delete { subkey: subkey.clone() });
             if let Some(target) = &self.plan.target {
                 let address = with_type(&address, &target.function_type);
@@ -503,6 +512,18 @@ impl<B: BaseRead> MigrationContext<'_, B> {
                 if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
         Ok((page, next))
+    }
+
+    /// If the entry has open windows with a step, deletes the state of that step and returns it.
+    fn take_step(&mut self, entry: &StateEntry) -> Result<Option<StateValue>, TaskError> {
+        if entry.value.typename != windows::STATE_TYPENAME {
+            return Ok(None);
+        }
+        let state = [entry.address.function_type().as_str(), entry.address.id(), &entry.name];
+        let step = StateSearch::new(self.now, self.storage, self.instances).step_of(state)?;
+        let Some((name, step)) = step else { return Ok(None) };
+        self.change(&entry.address, &name, Change::Clear);
+        Ok(Some(step))
     }
 
     /// Whether the entry's state also exists, for the same id, under the rename's other name `other`.

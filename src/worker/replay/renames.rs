@@ -1,6 +1,7 @@
 //! Applies the new module's renames of function types and states to recorded journal entries.
 
 use fogfun_core::admin::Rename;
+use fogfun_core::function::steps::step_name;
 use fogfun_core::journal::{JournalEntry, JournalEvent, RecordedEffect, RecordedOutcome, SentMessage};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
@@ -84,8 +85,17 @@ impl JournalEntryRenamer<'_> {
     }
 
     fn state(&self, owner: &Address, name: &mut String) {
-        if self.0.former() == (owner.function_type().as_str(), Some(name)) {
+        let (function_type, Some(former)) = self.0.former() else { return };
+        if function_type != owner.function_type().as_str() {
+            return;
+        }
+
+        if former == name {
             name.clone_from(&self.0.to);
+        } else if let Some((old_step, new_step)) = step_name(former).zip(step_name(&self.0.to))
+            && old_step == *name
+        {
+            *name = new_step.into();
         }
     }
 

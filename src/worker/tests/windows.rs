@@ -1,6 +1,7 @@
 //! Closed windows overtake the waiting messages of their address, whatever is stored in between.
 
 mod objects;
+mod steps;
 
 use std::time::Duration;
 

@@ -400,3 +400,17 @@ fn the_answer_of_a_service_is_read_as_a_payload_is() -> Result {
     assert_eq!(harness.answer("home/relay", r#"{"is_on": "ON"}"#)?.published, [("log/a", "true")]);
     Ok(())
 }
+
+#[test]
+fn each_answer_of_a_long_list_finds_its_place() -> Result {
+    let mut harness = Harness::new(app())?;
+    let articles: Vec<_> = (0..40).map(|number| number.to_string()).collect();
+    for (count, article) in (2..).zip(&articles) {
+        harness.send(Stock::of(article).refill(count))?;
+    }
+
+    let left: Vec<_> = (0..40).map(|count| count.to_string()).collect();
+    let effects = harness.send(Order::of("1").take(articles))?;
+    assert_eq!(effects.published[40..], [("log/1", format!("taken: {}", left.join(", ")).as_str())]);
+    Ok(())
+}

@@ -1,10 +1,10 @@
 //! Decodes ingress records and validates egress results for Python's test harness, with the code that a node
 //! uses.
 //!
-//! With the variable `FOGFUN_HARNESS`, `check --describe` goes on after the description. Each line of its
-//! input is then a [`Request`] in JSON, and gets one line as its answer. Bytes are base64. An answer with
-//! the key `error` says why a node would make a dead letter. `src/python/fogfun/testing/_pipe.py` is the
-//! other end.
+//! With the variable `FOGFUN_HARNESS`, `check --describe` first [reads the wiring](read_wiring), and goes
+//! on after the description. Each further line of its input is a [`Request`] in JSON, and gets one line as
+//! its answer. Bytes are base64. An answer with the key `error` says why a node would make a dead letter.
+//! `src/python/fogfun/testing/_pipe.py` is the other end.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -67,6 +67,14 @@ struct EgressResult {
     id: String,
     typename: String,
     value: Option<String>,
+}
+
+/// Reads the first line. It has the wiring as a JSON text if the harness has imported an application already,
+/// and otherwise `null`.
+pub(crate) fn read_wiring() -> std::io::Result<Option<String>> {
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line)?;
+    Ok(serde_json::from_str(&line)?)
 }
 
 /// Answers requests until the input ends.

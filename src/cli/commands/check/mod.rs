@@ -15,7 +15,7 @@ use fogfun_schedule::rule::ScheduleRule;
 
 use self::classes::class_lines;
 use self::describe::describe;
-use self::harness::serve_harness;
+use self::harness::{read_wiring, serve_harness};
 use super::state::suspected_renames;
 use crate::cli::application::load::{module_text, print_warnings};
 use crate::cli::application::start_check::try_programs;
@@ -36,9 +36,10 @@ pub(crate) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     let board = loading::board::load(&arguments.board)?;
     let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
-    // Python's test harness has imported the application already, and passes its wiring in `FOGFUN_WIRING`.
-    let review = match std::env::var("FOGFUN_WIRING") {
-        Ok(wiring) if describes => Review { wiring, ..Review::default() },
+    let serves_harness = describes && std::env::var_os("FOGFUN_HARNESS").is_some();
+    let given_wiring = if serves_harness { read_wiring()? } else { None };
+    let review = match given_wiring {
+        Some(wiring) => Review { wiring, ..Review::default() },
         _ if describes => Review { wiring: file.ask()?, ..Review::default() },
         _ => accept(file.review(&arguments.data)?)?,
     };
@@ -54,7 +55,7 @@ pub(crate) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         let parsed =
             parsed.and_then(|parsed| parsed.with_board(&board)).map_err(|errors| errors.to_string())?;
         print(&describe(&parsed, arguments.ticks.as_ref()).to_string());
-        if std::env::var_os("FOGFUN_HARNESS").is_some() {
+        if serves_harness {
             serve_harness(&parsed)?;
         }
         return Ok(Exit::Done);

@@ -52,6 +52,11 @@ impl WindowGrid {
         Self { shift_ms: shift_ms % self.step_ms, ..self }
     }
 
+    /// The size, the step and the shift.
+    pub(super) const fn durations_ms(self) -> [i64; 3] {
+        [self.size_ms(), self.step_ms, self.shift_ms]
+    }
+
     pub(super) const fn size_ms(self) -> i64 {
         self.steps * self.step_ms
     }

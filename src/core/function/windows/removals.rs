@@ -9,6 +9,7 @@ use smol_str::SmolStr;
 
 use super::state::State;
 use super::{Message, encode};
+use crate::admin::ended::Ended;
 use crate::function::effects::StateValue;
 use crate::function::{Context, FunctionError};
 use crate::value::TypedValue;
@@ -41,10 +42,12 @@ pub fn is_last_window(context: &Context<'_>) -> bool {
     context.is_last_window
 }
 
-/// Returns a message for each window in the state of an ended object. An unreadable state has none, because
-/// it must not prevent its own removal.
-pub fn last_messages(name: &str, stored: &[u8]) -> Vec<TypedValue> {
-    let closed = serde_json::from_slice(stored).map(State::<Box<RawValue>>::close_last).unwrap_or_default();
+/// Takes the windows `name` out of an ended object, and returns a message for each. An unreadable state has
+/// none, because it must not prevent its own removal.
+pub fn last_messages(name: &str, ended: &mut Ended) -> Vec<TypedValue> {
+    let Some(stored) = ended.take_state(name) else { return Vec::new() };
+    let closed =
+        serde_json::from_slice(stored.bytes()).map(State::<Box<RawValue>>::close_last).unwrap_or_default();
     closed.into_iter().map(|window| encode(&Message { closed: Some(window), ..Message::new(name) })).collect()
 }
 

@@ -32,6 +32,22 @@ impl Summary {
         self.sum / self.count as f64
     }
 
+    /// Returns the summary of these readings and of those that have arrived `later`.
+    pub(super) fn joined(self, later: Self) -> Self {
+        let earliest = if later.first_ms < self.first_ms { later } else { self };
+        let latest = if later.last_ms >= self.last_ms { later } else { self };
+        Self {
+            count: self.count + later.count,
+            sum: self.sum + later.sum,
+            min: self.min.min(later.min),
+            max: self.max.max(later.max),
+            first: earliest.first,
+            last: latest.last,
+            first_ms: earliest.first_ms,
+            last_ms: latest.last_ms,
+        }
+    }
+
     /// Returns the summary with one more reading.
     pub(super) fn with(summary: Option<Self>, number: f64, time_ms: i64) -> Result<Self, WindowError> {
         if !number.is_finite() {

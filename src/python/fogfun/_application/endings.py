@@ -240,7 +240,9 @@ def _awaits_answers(ended: Ended) -> bool:
 
 
 def _step(members: Members, ended: Ended, waiting: list[ValueParts]) -> Ended:
-    copy = {name: it for name, it in ended.states.items() if name not in (*members.windows, QUESTIONS.name)}
+    steps = (spec.name for windows in members.windows.values() for spec in windows.step_specs)
+    left_out = {*members.windows, *steps, QUESTIONS.name}
+    copy = {name: it for name, it in ended.states.items() if name not in left_out}
     return Ended(ended.name, copy, waiting, asks_left=_ASKS, role="step", in_place=ended.in_place)
 
 
@@ -252,10 +254,9 @@ def _close_windows(members: Members, ended: Ended) -> None:
     """Each `Windows` gets one turn, so a method that adds to its own windows cannot hold the ending up."""
     windows = members.windows_by_size()[ended.turn]
     ended.turn += 1
-    if stored := ended.states.pop(windows.name, None):
-        # An unreadable state must not prevent its own removal.
-        with suppress(TypeError, ValueError, LookupError):
-            ended.waiting += windows.last_messages(stored[CONTENT])
+    # An unreadable state must not prevent its own removal.
+    with suppress(TypeError, ValueError, LookupError):
+        ended.waiting += windows.last_messages(ended.states)
     ended.asks_left = max(ended.asks_left, _ASKS + _ASKS_PER_MESSAGE * len(ended.waiting))
 
 

@@ -7,7 +7,6 @@ reads.
 from __future__ import annotations
 
 import json
-import warnings
 from typing import Any
 
 from .._application.app import App, classes_of, settings_of
@@ -50,7 +49,6 @@ def lacking_units(app: App) -> list[str]:
     return list(dict.fromkeys(filter(None, found)))
 
 
-def warn_of_unserved(app: App) -> None:
-    """For the harness, whose process may have other applications. Their methods are not lost."""
-    for mistake in [*lost_inputs(app, among_others=True), *mistakes(app), *lacking_units(app)]:
-        warnings.warn(mistake, stacklevel=4)
+def warnings_for_harness(app: App) -> list[str]:
+    """The harness's process may have other applications. Their methods are not lost."""
+    return [*lost_inputs(app, among_others=True), *mistakes(app), *lacking_units(app)]

@@ -23,8 +23,8 @@ def without_constants(value: Any, cls: type) -> Any:
     return _unshared(value, constants) if constants else value
 
 
-def without_constant_list(items: Any, cls: type) -> Any:
-    """Does the same for a list whose items cannot change."""
+def without_constant_collection(items: Any, cls: type) -> Any:
+    """Does the same for a collection whose items cannot change."""
     return items.copy() if id(items) in _mutable_constants(cls) else items
 
 

@@ -6,8 +6,10 @@ import itertools
 import json
 import os
 import re
+import warnings
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
+from functools import lru_cache
 from typing import Any, Callable, Dict, Iterable, Iterator, List, Optional, Sequence, Set, Tuple, Type, Union
 from urllib.parse import unquote
 
@@ -24,7 +26,8 @@ from .._calls.headers import encode_headers
 from .._calls.records import value_or_bytes
 from .._calls.sending import message_to
 from .._checks.idle_code import refuse_idle_code
-from .._checks.review import warn_of_unserved
+from .._checks.review import warnings_for_harness
+from .._classes.declarations import CLASS_PLACES
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.outputs import FunctionEgress
@@ -46,6 +49,13 @@ from ._timetable import Due, Timetable, time_text
 
 # How often messages may cause further messages while no time passes.
 _HOPS_MAX = 10_000
+
+
+@lru_cache(maxsize=16)
+def _review(app: App, _class_count: int) -> list[str]:
+    """Returns the warnings. It reads the source again only after a further class has been defined."""
+    refuse_idle_code(app)
+    return warnings_for_harness(app)
 
 
 class Harness:
@@ -99,8 +109,8 @@ class Harness:
 
     def _load_module(self, functions: StatefulFunctions) -> None:
         if isinstance(functions, App):
-            refuse_idle_code(functions)
-            warn_of_unserved(functions)
+            for mistake in _review(functions, len(CLASS_PLACES)):
+                warnings.warn(mistake, stacklevel=3)
         if isinstance(self._path, bool):
             self._module = Module.beside(functions) if self._path else None
         else:
@@ -669,7 +679,8 @@ def _extension(zone: Optional[Zone], states_bytes_max: int) -> bytes:
     """The harness offers to take no partial reply, so that an exception reaches the test."""
     fields = wire_field(b"\x12", zone.name.encode()) + wire_field(b"\x1a", zone.rules) if zone else b""
     fields += b"\x20" + varint(_rules.VALUE_BYTES_MAX) + b"\x28" + varint(states_bytes_max)
-    # Like a node, it lets closed windows overtake, takes carried continuations and short tickets, and has all features.
+    # Like a node, it lets closed windows overtake, takes carried continuations and short tickets, and has all
+    # features.
     fields += b"\x30\x01\x40\x01\x48\x01\x60\x7f"
     return wire_field(b"\xc2\x3e", fields)
 

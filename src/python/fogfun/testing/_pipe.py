@@ -28,13 +28,11 @@ def shared_pipe(
 ) -> Pipe:
     """Harnesses share a process until the file changes. A forked test gets its own."""
     environment = {**os.environ, **dict(variables), "FOGFUN_HARNESS": "1"}
-    if wiring:
-        environment["FOGFUN_WIRING"] = wiring
-    return Pipe([find_command(), "check", "--describe", *options, path], environment)
+    return Pipe([find_command(), "check", "--describe", *options, path], environment, wiring)
 
 
 class Pipe:
-    def __init__(self, words: list[str], environment: dict[str, str]) -> None:
+    def __init__(self, words: list[str], environment: dict[str, str], wiring: str) -> None:
         streams: Any = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
         # In a session of its own, the process outlasts a Ctrl-C in the debugger.
         process: Any = subprocess.Popen(
@@ -43,6 +41,10 @@ class Pipe:
         self._process = process
         self._turn = threading.Lock()
         weakref.finalize(self, _end, process)
+
+        # A command that has failed already says why below.
+        with suppress(BrokenPipeError):
+            print(json.dumps(wiring or None), file=process.stdin, flush=True)
         line = process.stdout.readline()
         if not line:
             raise ValueError(process.stderr.read().strip())

@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 from uuid import UUID
 
-from fogfun._classes import known_items
+from fogfun._classes import known_entries
 from fogfun._classes.fields import StoredField
 from fogfun.testing import Harness
 
@@ -125,7 +125,7 @@ class RememberedItems(unittest.TestCase):
                 self.play(dice, Harness(load(CARD, (RECENT, field))), Plain(maxlen), item)
 
     def play(self, dice: random.Random, city: Harness, plain: Plain, item: str) -> None:
-        other_process = known_items.Memory(1_000_000)
+        other_process = known_entries.Memory(1_000_000)
         steps = [f"self.recent.extend([{item.format(7)}] * 200)", *dice.choices(STEPS, k=150)]
         for step in steps:
             code = step.replace("ITEM", item.format(dice.randrange(1000)))
@@ -137,20 +137,25 @@ class RememberedItems(unittest.TestCase):
                 plain.recent = list(plain.recent)[::-1]
                 operate(city, "fogfun.correct", state="recent", text=json.dumps(list(plain.recent)))
 
-            with mock.patch.object(known_items, "MEMORY", other_process if fate == 2 else known_items.MEMORY):
+            with mock.patch.object(
+                known_entries, "MEMORY", other_process if fate == 2 else known_entries.MEMORY
+            ):
                 city.call("city/card", "a", "run", code)
             exec(code, {}, {"self": plain})
             self.assertEqual(list(recent(city)), list(plain.recent), code)
 
     def test_the_hit_rate_falls_gradually_beyond_the_memory(self) -> None:
         for machines, least in [(10, 1.0), (11, 0.75), (20, 0.35)]:
-            city = Harness(load(CARD))
+            city = Harness(load(CARD, ("append(sample)", "append(min(self.recent))")))
             ids = [str(number) for number in range(machines)]
             for id in ids:
                 city.call("city/card", id, "run", "self.recent.extend([(20.5, 1000)] * 60)")
 
+            field: Any = city._classes["city/card"].fields["recent"]
+            rows = recent(city, "0")
+            size = field._entries.learn(rows, field.pack(rows)[2]).memory_bytes()
             loads: list[int] = []
-            with mock.patch.object(known_items, "MEMORY", known_items.Memory(10 * 14 * 60)):
+            with mock.patch.object(known_entries, "MEMORY", known_entries.Memory(10 * size)):
                 self.count_whole_loads(city, ids, loads)
             hit_rate = 1 - len(loads) / (20 * machines)
             self.assertGreaterEqual(hit_rate, least, machines)

@@ -6,8 +6,11 @@ import sys
 import unittest
 from datetime import datetime
 from typing import Any
+from unittest import mock
 
 from fogfun import Failed, Reject
+from fogfun._questions.open_questions import OpenQuestions
+from fogfun.testing import Harness
 
 from tests.questions.test_questions import ASK, ORDER, SHOP, TIMED_OUT, Shop, logged
 from tests.support import load
@@ -236,3 +239,25 @@ class Clients(unittest.TestCase):
 
     def test_the_client_waits_while_a_continuation_that_fails_is_repeated(self) -> None:
         self.assertEqual(self.replies_after("1 / 0")[1], [])
+
+
+class LongLists(unittest.TestCase):
+    SOURCE = """from fogfun import *
+app = App("shop")
+class Order(Function, app=app):
+    log = Output("log", list)
+    def place(self, label: str):
+        parts = [Order.of(str(number)).price for number in range(40)]
+        self.ask_all(parts, timeout=60).then(self.priced, answers=label)
+    def price(self) -> str:
+        return f"{self.id}\\r\\t\\nnull"
+    def priced(self, prices: list[str | Failed], *, answers: str):
+        self.log([answers, *(it if isinstance(it, str) else None for it in prices)])
+"""
+
+    def test_each_answer_finds_its_place_without_reading_the_others(self) -> None:
+        shop = Harness(load(self.SOURCE))
+        with mock.patch.object(OpenQuestions, "take", autospec=True, side_effect=OpenQuestions.take) as take:
+            published = shop.call("shop/order", "a", "place", "label").published
+        self.assertEqual(published, [("log", ["label", *(f"{number}\r\t\nnull" for number in range(40))])])
+        self.assertEqual(take.call_count, 1)
