@@ -5,6 +5,7 @@ use fogfun_core::admin::{AdminValue, ended, questions};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::epoch::utc;
+use fogfun_core::value::json::JSON_LINES_BEGIN;
 use fogfun_core::value::json::is_plain;
 use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, Value as _};
@@ -77,8 +78,14 @@ fn text(value: &AdminValue, bytes: &[u8]) -> Option<(String, bool)> {
     match Builtin::decode(&value.typename, bytes) {
         Some(Ok(Builtin::Text(text))) => Some((text.to_owned(), false)),
         Some(Ok(other)) => Some((other.to_string(), other.is_finite())),
-        _ => Some((printable(bytes)?.to_owned(), !value.is_cut)),
+        _ => Some((without_lines(printable(bytes)?), !value.is_cut)),
     }
+}
+
+/// The lines in which a long history is stored mean nothing to a reader.
+fn without_lines(text: &str) -> String {
+    text.strip_prefix(JSON_LINES_BEGIN)
+        .map_or_else(|| text.to_owned(), |items| format!("[{}", items.replace('\n', " ")))
 }
 
 /// Formats a key of a table state or an index of a list state. The type is not stored, so 4 or 8 binary bytes

@@ -99,8 +99,9 @@ pub(crate) fn check_id_is_free(context: &mut Context<'_>, message: &TypedValue) 
         return Ok(());
     }
     Err(FunctionError::terminal(
-        "the previous object of this id is too large to make room, and still waits for an answer. Retry this dead \
-         letter when that has come. To avoid this, empty large fields before `forget()`",
+        "the previous object of this id is too large to make room, and still waits for an answer. Try again \
+         when that has come. A retried record goes to the object that the id has then, so do not retry it \
+         after its session has ended. To avoid this, empty large fields before `forget()`",
     ))
 }
 

@@ -5,6 +5,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use fogfun_core::value::json::JSON_LINES_BEGIN;
 use fogfun_core::{FunctionError, TypedValue};
 use memchr::{memchr, memchr_iter, memrchr};
 use serde::Serialize;
@@ -18,9 +19,9 @@ use crate::shape::{Shape, ShapeTracer};
 
 /// A history with fewer items is stored on one line.
 const LINES_MIN: usize = 32;
-const BEGIN: &[u8] = b"[\t\n";
-const LINE_END: &[u8] = b",\t\n";
-const END: &[u8] = b"\t\n]";
+const BEGIN: &[u8] = JSON_LINES_BEGIN.as_bytes();
+const LINE_END: &[u8] = b",\n";
+const END: &[u8] = b"]";
 
 /// A field that keeps the last `N` items. Adding one costs about the same however many it has.
 ///
@@ -89,11 +90,9 @@ impl<T: Serialize + DeserializeOwned, const N: usize> History<T, N> {
     fn from_lines(stored: &[u8]) -> Option<Self> {
         let lines = [stored.strip_prefix(BEGIN)?.strip_suffix(END)?, LINE_END].concat();
         let len = memchr_iter(b'\n', &lines).count();
-        let has_layout = len <= N && memchr_iter(b'\t', &lines).count() == len;
-
         let history = Self { lines, len, item: PhantomData };
         let fits = |line: Option<&[u8]>| line.is_some_and(|line| serde_json::from_slice::<T>(line).is_ok());
-        (has_layout && fits(history.first_line()) && fits(history.last_line())).then_some(history)
+        (len <= N && fits(history.first_line()) && fits(history.last_line())).then_some(history)
     }
 
     fn from_items(items: &[impl Serialize]) -> Result<Self, Error> {
@@ -156,7 +155,7 @@ impl<T, const N: usize> History<T, N> {
         }
 
         out.push(b'[');
-        out.extend(items.iter().filter(|byte| !matches!(byte, b'\t' | b'\n')));
+        out.extend(items.iter().filter(|byte| **byte != b'\n'));
         out.push(b']');
     }
 }

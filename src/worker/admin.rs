@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use embassy_time::Instant;
 use find::SearchFilter;
 pub(super) use find::StateSearch;
+use fogfun_core::admin::ended;
 use fogfun_core::admin::wording;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, EventText, IdCalls, QueueKind, Stopped,
@@ -117,8 +118,13 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 if self.search(now).entries([&function_type, &id, &name], 1)?.is_empty() {
                     return Ok(AdminReply::Done { count: 0 });
                 }
-                let clients = self.clients_of_state(now, &parse_address(&function_type, &id)?, &name)?;
+                let address = parse_address(&function_type, &id)?;
+                let clients = self.clients_of_state(now, &address, &name)?;
+                let owns_all_states = name == ended::STATE && self.search(now).ends_in_place(&address)?;
                 self.replace_state(now, [&function_type, &id, &name], Change::Clear)?;
+                if owns_all_states {
+                    self.delete_object(now, &address)?;
+                }
                 for client in clients {
                     self.fail_client(now, client);
                 }

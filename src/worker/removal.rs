@@ -127,6 +127,10 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     /// Removes an id's present object without calling its function. Returns the number of removed states and
     /// timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, TaskError> {
+        if StateSearch::new(now, &self.storage, &self.instances).ends_in_place(address)? {
+            return Ok(0);
+        }
+
         let mut timers = self.timers.own_timers(address, &self.storage)?;
         let mut names = StateSearch::new(now, &self.storage, &self.instances).state_names(address)?;
         names.retain(|name| name != ended::STATE);

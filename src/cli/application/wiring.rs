@@ -15,7 +15,7 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use fogfun_core::limits::MODULE_BYTES_MAX;
+use fogfun_core::limits::MODULE_TEXT_BYTES_MAX;
 use fogfun_disk::files::{PathError, read_small_text};
 use fogfun_host::programs::interpreter;
 use fogfun_host::programs::shim::{ProgramExit, SHIM_COMMAND};
@@ -118,7 +118,7 @@ impl ChildOutput {
         let (sender, receiver) = mpsc::sync_channel(1);
         spawn_thread("wiring", move || {
             let mut bytes = Vec::new();
-            let _cut_short = reader.take(2 * MODULE_BYTES_MAX as u64).read_to_end(&mut bytes);
+            let _cut_short = reader.take(2 * MODULE_TEXT_BYTES_MAX as u64).read_to_end(&mut bytes);
             let _not_needed = sender.send(String::from_utf8_lossy(&bytes).into_owned());
         })?;
         Ok((Self(receiver), writer))

@@ -15,6 +15,8 @@ use crate::value::{Value, ValueError};
 
 /// The type name of plain JSON.
 pub const JSON_TYPENAME: &str = "fogfun.types/json";
+/// The beginning of a long history or deque, which is stored as an array with one item in each line.
+pub const JSON_LINES_BEGIN: &str = "[\t\n";
 /// The type name of the JSON array of results that the node passes to the function of an output.
 #[doc(hidden)]
 pub const DELIVERIES_TYPENAME: &str = "fogfun.types/deliveries";

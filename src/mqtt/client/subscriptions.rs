@@ -30,6 +30,8 @@
 //! **An egress** subscribes only to Home Assistant's birth message, and works without it. So it reports a
 //! refusal as an event, not as an error, and rarely asks again: some brokers refuse by disconnecting.
 
+use std::collections::BTreeSet;
+
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 
@@ -242,13 +244,14 @@ impl Subscriptions {
         }
         self.refused.retain(|(_, until)| now < *until);
         let is_refused = |filter: &String| self.refused.iter().any(|(refused, _)| refused == filter);
+        let wanted: BTreeSet<&String> = self.wanted.iter().map(|wanted| &wanted.filter.filter).collect();
         let unwanted: Vec<String> = self
             .held
             .iter()
             .map(|held| &held.filter)
-            .filter(|held| !self.wanted.iter().any(|wanted| wanted.filter.filter == **held))
+            .filter(|held| !wanted.contains(held))
             .filter(|held| !is_refused(held))
-            .take(FILTERS_PER_PACKET_MAX)
+            .take(self.filters_per_packet())
             .cloned()
             .collect();
         let of = if unwanted.is_empty() {
@@ -267,6 +270,11 @@ impl Subscriptions {
         self.request = Some(PendingSubscription { of, since: now, is_probed: false });
     }
 
+    /// Each answer rewrites the stored list of all subscriptions, so a long list takes larger packets.
+    fn filters_per_packet(&self) -> usize {
+        FILTERS_PER_PACKET.max(self.wanted.len().max(self.held.len()) / PACKETS_MAX)
+    }
+
     /// Sends a SUBSCRIBE for the next batch of the `missing` filters, and returns the filters that it
     /// contains.
     fn subscribe<'a>(
@@ -279,7 +287,7 @@ impl Subscriptions {
             missing.partition(|wanted| self.has_identifiers && wanted.identifier.is_some());
         if !plain.is_empty() {
             let filters: Vec<_> =
-                plain.iter().take(FILTERS_PER_PACKET_MAX).map(|it| self.filter_of(it)).collect();
+                plain.iter().take(self.filters_per_packet()).map(|it| self.filter_of(it)).collect();
             wire.send(&Packet::Subscribe { id, filters: filters.clone() });
             return Some(filters);
         }
@@ -562,7 +570,10 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// because some brokers refuse by disconnecting).
 const OPTIONAL_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 /// The most filters in one SUBSCRIBE or UNSUBSCRIBE, which is the limit of AWS IoT Core.
-const FILTERS_PER_PACKET_MAX: usize = 8;
+const FILTERS_PER_PACKET: usize = 8;
+/// The most packets for all filters. A broker with that limit on a packet does not take so many
+/// subscriptions.
+const PACKETS_MAX: usize = 32;
 /// If a SUBSCRIBE or UNSUBSCRIBE is unanswered for this long, the session sends PINGREQ. If the PINGRESP
 /// arrives first, the request counts as ignored (chosen: brokers answer within milliseconds, but some out of
 /// order).

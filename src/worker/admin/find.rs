@@ -405,6 +405,12 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
         Ok(first)
     }
 
+    /// Whether the states of an address are those of an ended object, which was too large to leave them.
+    pub(crate) fn ends_in_place(&self, address: &Address) -> Result<bool, TaskError> {
+        let objects = self.first_value([address.function_type().as_str(), address.id(), ended::STATE])?;
+        Ok(objects.is_some_and(|objects| ended::has_one_in_place(&objects.value)))
+    }
+
     /// If a state has open windows with a [step](steps), returns the name and the value of that step's state.
     pub(crate) fn step_of(&self, state: [&str; 3]) -> Result<Option<(SmolStr, StateValue)>, TaskError> {
         let [function_type, id, name] = state;

@@ -273,6 +273,12 @@ impl MigrationSweep {
         let (page, next) = context.read_states(&self.plan.source, &self.cursor)?;
         for entry in page {
             self.count_entry(&entry);
+            let deletes_ended = self.plan.action == Action::Delete && entry.name == ended::STATE;
+            if deletes_ended && self.plan.source.name.is_some() && ended::has_one_in_place(&entry.value.value)
+            {
+                context.clear_states(&entry.address)?;
+            }
+
             // The step of open windows moves with its function type, but not with their name.
             let step = if self.plan.source.name.is_some() { context.take_step(&entry)? } else { None };
             let StateEntry { address, name, subkey, mut value } = entry;
@@ -514,6 +520,14 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         Ok((page, next))
     }
 
+    /// Deletes the fields of an object that ends in place. Its tables have gone already.
+    fn clear_states(&mut self, address: &Address) -> Result<(), TaskError> {
+        for name in StateSearch::new(self.now, self.storage, self.instances).state_names(address)? {
+            self.change(address, &name, Change::Delete { subkey: Payload::EMPTY });
+        }
+        Ok(())
+    }
+
     /// If the entry has open windows with a step, deletes the state of that step and returns it.
     fn take_step(&mut self, entry: &StateEntry) -> Result<Option<StateValue>, TaskError> {
         if entry.value.typename != windows::STATE_TYPENAME {
@@ -522,7 +536,7 @@ impl<B: BaseRead> MigrationContext<'_, B> {
         let state = [entry.address.function_type().as_str(), entry.address.id(), &entry.name];
         let step = StateSearch::new(self.now, self.storage, self.instances).step_of(state)?;
         let Some((name, step)) = step else { return Ok(None) };
-        self.change(&entry.address, &name, Change::Clear);
+        self.change(&entry.address, &name, Change::Delete { subkey: Payload::EMPTY });
         Ok(Some(step))
     }
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use fogfun_core::TypedValue;
+use fogfun_core::admin::ended::{self, Ended};
 use fogfun_core::admin::objects::{ExpectedValue, FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::{Action, AdminValue, Migration};
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
 use fogfun_core::function::{Context, FunctionError, PersistedValue, WINDOWS_TYPENAME};
 use fogfun_core::remote::call::{AttemptFailureKind, CallOutcome};
@@ -267,4 +269,42 @@ fn a_withdrawn_correction_hides_no_earlier_window_after_a_crash() {
     bench.restart(1);
     bench.live();
     assert!(next_request(&mut bench).contains("hours"));
+}
+
+/// The states of the id `x` are those of an ended object.
+fn ending_in_place() -> Bench {
+    let mut bench = bench(&Ear::default());
+    let objects = Ended { name: "1-1".to_owned(), in_place: true, ..Ended::default() }.encode();
+    let [function_type, id, name] = ["test/a", "x", ended::STATE].map(str::to_owned);
+    let value = AdminValue::new(ended::TYPENAME, &objects);
+    bench.ask_all(AdminRequest::StateSet { function_type, id, name, value, expected: None });
+    assert_eq!(states(&mut bench), 2);
+    bench.fold();
+    bench.restart(1);
+    bench
+}
+
+#[test]
+fn a_removal_by_the_node_spares_an_object_that_ends_in_place() {
+    let mut bench = ending_in_place();
+    bench.ask_all(AdminRequest::ObjectDelete { function_type: "test/a".to_owned(), id: "x".to_owned() });
+    assert_eq!((states(&mut bench), timers(&mut bench).len()), (2, 2));
+}
+
+#[test]
+fn the_fields_of_an_object_that_ends_in_place_go_with_the_ended_objects() {
+    let [function_type, id, name] = ["test/a", "x", ended::STATE].map(str::to_owned);
+    let migration =
+        Migration { function_type: function_type.clone(), name: Some(name.clone()), action: Action::Delete };
+    for request in
+        [AdminRequest::StateDelete { function_type, id, name }, AdminRequest::Migrate { migration }]
+    {
+        let mut bench = ending_in_place();
+        bench.ask("x", request);
+        for _ in 0..100 {
+            bench.pass_time(Duration::from_millis(1));
+            bench.live();
+        }
+        assert_eq!(states(&mut bench), 0);
+    }
 }

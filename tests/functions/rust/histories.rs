@@ -55,11 +55,11 @@ fn seeded_calls_and_edits_agree_with_a_deque() {
 fn it_continues_the_lines_of_python_and_keeps_the_newest_of_too_many() {
     let lines = |numbers: std::ops::Range<u32>| {
         let rows: Vec<_> = numbers.map(|number| format!("[{number}, 1]")).collect();
-        format!("[\t\n{}\t\n]", rows.join(",\t\n"))
+        format!("[\t\n{}]", rows.join(",\n"))
     };
     let mut history = loaded::<(u32, u32), 40>(lines(0..40).as_bytes());
     history.push((7, 7)).unwrap();
-    assert_eq!(stored(&history), lines(1..40).replace("\t\n]", ",\t\n[7,7]\t\n]").as_bytes());
+    assert_eq!(stored(&history), lines(1..40).replace("]]", "],\n[7,7]]").as_bytes());
     assert_eq!(stored(&loaded::<(u32, u32), 40>(lines(0..50).as_bytes())), lines(10..50).as_bytes());
 }
 

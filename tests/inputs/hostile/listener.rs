@@ -162,6 +162,10 @@ impl StoredKeysApi for Worker {
         };
     }
 
+    fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
+        Ok(self.stored.get(key).cloned())
+    }
+
     fn scan(
         &self,
         prefix: &[u8],

@@ -243,8 +243,9 @@ impl RemovalPreview {
     fn read(data: &Path, [function_type, id]: [&str; 2], class: Option<&Class>) -> Result<Self, Failure> {
         let mut lacks = ask::ReplyCaveats::default();
         let mut entries = states_of(data, [function_type, id])?;
-        entries.retain(|entry| entry.name != ended::STATE);
         let ended = ended_objects(data, [function_type, id])?;
+        let ends_in_place = ended.iter().any(|object| object.in_place);
+        entries.retain(|entry| entry.name != ended::STATE && !ends_in_place);
         let name = |entry: &StateEntry| {
             class.and_then(|it| it.field(&entry.name)).map_or(&entry.name, |it| &it.name).clone()
         };
@@ -253,7 +254,9 @@ impl RemovalPreview {
 
         let pending = timers::read(data, Some(function_type), Some(id), None, LISTED_MAX, &mut lacks)?.timers;
         let (mut own, of_others): (Vec<_>, Vec<_>) = pending.into_iter().partition(TimerEntry::is_own);
-        own.retain(|timer| !ended.iter().any(|object| object.has_timeout(timer.token.as_deref())));
+        own.retain(|timer| {
+            !ended.iter().any(|object| object.in_place || object.has_timeout(timer.token.as_deref()))
+        });
         let filled =
             |topics: &[String]| topics.iter().map(|topic| topic.replace("{id}", id)).collect::<Vec<_>>();
         let other_topics = class.map(|class| filled(&class.other_topics)).unwrap_or_default();
@@ -265,9 +268,8 @@ impl RemovalPreview {
                 .iter()
                 .map(|timer| format!("a timer of {}, which will call this object again", timer.caller)),
         );
-        if !ended.is_empty() {
-            staying.push(describe_ended(data, [function_type, id], &ended));
-        }
+        // This one ends with a command, so nothing may follow it.
+        let of_ended = (!ended.is_empty()).then(|| describe_ended(data, [function_type, id], &ended));
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
             staying.push("its requests that still await an answer, which may still be sent".to_owned());
         }
@@ -291,6 +293,7 @@ impl RemovalPreview {
                 staying.push(count(number, what));
             }
         }
+        staying.extend(of_ended);
 
         Ok(Self {
             states,

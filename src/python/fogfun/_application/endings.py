@@ -125,8 +125,9 @@ def check_id_is_free(context: CallContext) -> None:
     """Keeps a message from joining an object that ends in place. It can come only while that has asked."""
     if not context.ended and context.argument[TYPENAME] not in _OF_ENDED and is_ending_in_place(context):
         raise Reject(
-            "the previous object of this id is too large to make room, and still waits for an answer. Retry"
-            " this dead letter when that has come. To avoid this, empty large fields before `forget()`"
+            "the previous object of this id is too large to make room, and still waits for an answer. Try"
+            " again when that has come. A retried record goes to the object that the id has then, so do not"
+            " retry it after its session has ended. To avoid this, empty large fields before `forget()`"
         )
 
 

@@ -18,7 +18,7 @@ from . import known_entries
 from .constants import without_constant_collection
 from .fields import UNUSED_KEY, FieldOptions, FieldTypes, StoredField
 from .known_entries import EntryCodec, Known
-from .lazy_deque import LazyDeque, StoredLines, deque_json, on_one_line
+from .lazy_deque import LazyDeque, StoredLines, deque_json, is_end_of, on_one_line
 from .outputs import has_keywords
 
 # A shorter collection is converted whole.
@@ -192,9 +192,11 @@ class DequeField(CollectionField):
     def _is_own_kind(self, value: Any) -> bool:
         return type(value) in (deque, LazyDeque) and value.maxlen == self._maxlen
 
-    def _is_same(self, content: bytes, other: bytes) -> bool:
-        """Rust, an operator or an earlier version may have stored the same items on one line."""
-        return content == other or (b"\n" not in other and on_one_line(content) == other)
+    def _is_unchanged(self, value: Any, content: bytes, before: bytes) -> bool:
+        """The same items may have been stored on one line, or behind those that a smaller `maxlen` hides."""
+        if content == before or (b"\n" not in before and on_one_line(content) == before):
+            return True
+        return len(value) == self._maxlen and is_end_of(content, before)
 
     def assign(self, instance: Any, value: Any) -> None:
         is_unbounded = isinstance(value, (list, deque)) and not getattr(value, "maxlen", None)

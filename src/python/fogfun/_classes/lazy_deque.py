@@ -1,12 +1,12 @@
 """A deque whose stored items stay bytes until a method reads them. src/objects/history.rs is its twin.
 
-A long deque is stored as JSON with one item in each line. Each line ends with a tab, which no formatter
-writes there, so other JSON is not mistaken for it. An append then encodes one item and cuts the oldest line
-off.
+A long deque is stored as JSON with one item in each line. Its first line ends with a tab, which no formatter
+writes there, so other JSON is not mistaken for it. An append then encodes one item and cuts the oldest off.
 """
 
 from __future__ import annotations
 
+import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -17,8 +17,10 @@ from .._values.plain import state_tree_json
 # A deque with fewer items is stored on one line.
 _LINES_MIN = 32
 _BEGIN = b"[\t\n"
-_BETWEEN = b",\t\n"
-_END = b"\t\n]"
+_BETWEEN = b",\n"
+_END = b"]"
+# The threads of a method may read one deque at the same time.
+_LOCK = threading.RLock()
 
 
 def deque_json(plain: list[Any] | None) -> bytes:
@@ -34,7 +36,14 @@ def joined_deque(items: Sequence[bytes]) -> bytes:
 
 
 def on_one_line(content: bytes) -> bytes:
-    return content.replace(_BETWEEN, b", ").replace(b"\t\n", b"")
+    return b"[" + content[len(_BEGIN) :].replace(_BETWEEN, b", ") if content.startswith(_BEGIN) else content
+
+
+def is_end_of(content: bytes, other: bytes) -> bool:
+    """Whether a stored deque has only the newest items of another."""
+    if content.startswith(_BEGIN) and other.startswith(_BEGIN):
+        return other.endswith(_BETWEEN + content[len(_BEGIN) :])
+    return on_one_line(other).endswith(b", " + on_one_line(content)[1:])
 
 
 class StoredLines:
@@ -50,8 +59,7 @@ class StoredLines:
     def of(cls, content: bytes) -> StoredLines | None:
         if not content.startswith(_BEGIN) or not content.endswith(_END):
             return None
-        line_breaks = content.count(b"\n")
-        return cls(content, line_breaks - 1) if content.count(b"\t") == line_breaks else None
+        return cls(content, content.count(b"\n"))
 
     def newest(self) -> list[Any] | None:
         end = len(self._content) - len(_END)
@@ -106,16 +114,17 @@ class LazyDeque(deque[Any]):
         return lazy
 
     def decode(self) -> None:
-        if self._lines is None:
-            return
-        stored = self._load_all()
-        # Loading keeps at most `maxlen` items, so it may have dropped some of those that were cut off.
-        dropped = max(0, self._lines.count + self._lines.cut_count - len(stored))
-        kept = list(stored)[max(0, self._lines.cut_count - dropped) :]
-        appended = list(super().__iter__())
-        vars(self).clear()
-        super().clear()
-        super().extend(kept + appended)
+        with _LOCK:
+            if self._lines is None:
+                return
+            stored = self._load_all()
+            # Loading keeps at most `maxlen` items, so it may have dropped some of those that were cut off.
+            dropped = max(0, self._lines.count + self._lines.cut_count - len(stored))
+            kept = list(stored)[max(0, self._lines.cut_count - dropped) :]
+            appended = list(super().__iter__())
+            super().clear()
+            super().extend(kept + appended)
+            vars(self).clear()
 
     def _bounded_lines(self) -> StoredLines | None:
         """Cuts off what the appended items have pushed out. Decodes all items if that is not possible."""
@@ -133,28 +142,31 @@ class LazyDeque(deque[Any]):
             return None
 
     def __len__(self) -> int:
-        lines = self._bounded_lines()
-        return super().__len__() + (lines.count if lines else 0)
+        with _LOCK:
+            lines = self._bounded_lines()
+            return super().__len__() + (lines.count if lines else 0)
 
     def __getitem__(self, index: Any) -> Any:
-        lines = self._bounded_lines()
-        if lines and index == -1 and (appended := super().__len__()):
-            return super().__getitem__(appended - 1)
+        with _LOCK:
+            lines = self._bounded_lines()
+            if lines and index == -1 and (appended := super().__len__()):
+                return super().__getitem__(appended - 1)
 
-        plain = (lines.newest() if index else lines.oldest()) if lines and index in (0, -1) else None
-        if plain and self._load_items:
-            return self._load_items(plain)[0]
-        self.decode()
-        return super().__getitem__(index)
+            plain = (lines.newest() if index else lines.oldest()) if lines and index in (0, -1) else None
+            if plain and self._load_items:
+                return self._load_items(plain)[0]
+            self.decode()
+            return super().__getitem__(index)
 
     def popleft(self) -> Any:
-        lines = self._bounded_lines()
-        if lines and self._load_items and (plain := lines.oldest()):
-            item = self._load_items(plain)[0]
-            lines.cut(1)
-            return item
-        self.decode()
-        return super().popleft()
+        with _LOCK:
+            lines = self._bounded_lines()
+            if lines and self._load_items and (plain := lines.oldest()):
+                item = self._load_items(plain)[0]
+                lines.cut(1)
+                return item
+            self.decode()
+            return super().popleft()
 
     def __repr__(self) -> str:
         return repr(deque(self, self.maxlen))

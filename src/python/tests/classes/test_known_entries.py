@@ -7,6 +7,7 @@ import random
 import unittest
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import product
 from types import SimpleNamespace
 from typing import Any
 from unittest import mock
@@ -217,13 +218,9 @@ class Lines(unittest.TestCase):
 
     def test_json_in_any_other_layout_loses_only_its_oldest_item(self) -> None:
         rows: list[Any] = [[number, 1] for number in range(40)]
-        lines = b"[\t\n%b\t\n]" % b",\t\n".join(json.dumps(row).encode() for row in rows)
+        lines = b"[\t\n%b]" % b",\n".join(json.dumps(row).encode() for row in rows)
         layouts = [json.dumps(rows, indent=indent).encode() for indent in (None, 0, 2, "\t")]
-        by_hand = [
-            lines.replace(b",\t\n", b",", 1),
-            lines.replace(b"0, 1", b"0,\t\n1", 1),
-            lines.replace(b"\t", b"", 5),
-        ]
+        by_hand = [lines.replace(b",\n", b",", 1), lines.replace(b"0, 1", b"0,\n1", 1), lines[:-1] + b"\n]"]
         for content in [lines, *layouts, *by_hand]:
             with self.subTest(content[:30]):
                 city = self.city_with(content)
@@ -237,6 +234,25 @@ class Lines(unittest.TestCase):
         self.assertEqual(stored(city), content)
 
     def test_items_of_an_old_type_are_refused_before_a_new_one_joins_them(self) -> None:
-        city = self.city_with(b"[\t\n%b\t\n]" % b",\t\n".join([b"1.5"] * 40))
+        city = self.city_with(b"[\t\n%b]" % b",\n".join([b"1.5"] * 40))
         with self.assertRaisesRegex(TypeError, "has an old type"):
             run(city, "self.rows.append([7])")
+
+    def test_a_call_that_only_reads_keeps_the_items_that_a_smaller_maxlen_hides(self) -> None:
+        for maxlen, code in product([5, 40], ["len(self.rows)", "self.rows[-1]", "sum(self.rows)"]):
+            city = Harness(load(CARD, ("FIELD", "deque[int] = deque(maxlen=300)"), postponed=False))
+            run(city, "self.rows.extend(range(300))")
+            city.reload(load(CARD, ("FIELD", f"deque[int] = deque(maxlen={maxlen})"), postponed=False))
+            run(city, code)
+            self.assertEqual(json.loads(stored(city)), list(range(300)))
+            run(city, "self.rows.popleft()")
+            self.assertEqual(json.loads(stored(city)), list(range(301 - maxlen, 300)))
+
+    def test_several_threads_can_read_one_deque(self) -> None:
+        city = Harness(load(CARD, ("FIELD", "deque[datetime] = deque()"), postponed=False))
+        run(city, "self.rows.extend(map(at, range(2000)))")
+        code = """from concurrent.futures import ThreadPoolExecutor
+with ThreadPoolExecutor(4) as pool:
+    assert list(pool.map(lambda rows: len(sorted(rows)), [self.rows] * 4)) == [2000] * 4"""
+        with mock.patch.object(known_entries, "MEMORY", Memory(0)):
+            run(city, code)

@@ -28,12 +28,13 @@ fn meter(ear: &Ear, name: &'static str) -> Module {
         Ok(())
     });
     let handlers = handlers.on(move |context: &mut Context<'_>, text: String| {
-        Ok(match text.split_once(' ') {
+        match text.split_once(' ') {
             Some((number, time)) => {
                 windows.add_at(context, Timestamp::from_second(time.parse()?)?, number.parse()?)?
             }
             None => windows.add(context, text.parse()?)?,
-        })
+        }
+        Ok(())
     });
     Module::new().bind(TypeName::from_static("test/a"), handlers)
 }
@@ -69,6 +70,8 @@ fn with_step(ear: &Ear) -> Bench {
     let mut bench = started(ear);
     ["1", "2", "4"].iter().for_each(|number| add(&mut bench, number));
     assert_eq!(state_names(&mut bench), ["_step_recent", "recent"]);
+    bench.fold();
+    bench.restart(1);
     bench
 }
 
