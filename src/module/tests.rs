@@ -264,7 +264,9 @@ fn what_is_too_large_or_too_deep_is_refused() {
         topics.push_str(&format!("    - {{topic: 't/{index}', format: number}}\n"));
     }
     assert!(
-        parse(&topics).unwrap_err().contains("an ingress may have at most 256 topics, but this one has 257")
+        parse(&topics)
+            .unwrap_err()
+            .contains("an ingress may have at most 2048 topics, but this one has 2049")
     );
     let many: String = (0..LOAD_ERRORS_MAX + 3).map(|_| "--- 1\n").collect();
     assert!(parse(&many).unwrap_err().ends_with("\n\nand 3 more"));

@@ -1,5 +1,7 @@
 //! The settings of MQTT sessions, built from `module.yaml`: brokers, subscriptions and published topics.
 
+mod ingress_topics;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -8,10 +10,9 @@ pub use fogfun_core::connector::id::{IdPart, IdScope, IdSource, MessageIdSource}
 use fogfun_core::connector::shared_session::EgressSourceKind;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
+pub use ingress_topics::IngressTopics;
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
-
-use crate::routes::IngressTopics;
 
 /// The settings of the MQTT session of one ingress or egress.
 #[derive(Clone, Debug, PartialEq)]

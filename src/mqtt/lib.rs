@@ -26,11 +26,13 @@ mod entry_history;
 pub mod fake_broker;
 pub mod format;
 pub mod home_assistant;
+mod level_tree;
 pub mod listener;
 pub mod near_miss;
 pub mod publish;
 pub mod record;
 pub mod routes;
+mod small_map;
 pub mod topic;
 pub mod web_socket;
 

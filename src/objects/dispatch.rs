@@ -46,7 +46,7 @@ use crate::class::{InputKind, Method};
 use crate::cx::{Cx, UntypedContext};
 use crate::egress::Egresses;
 use crate::encoding::json_value;
-use crate::endings::{self, Entered, Guest};
+use crate::endings::{self, Entered, Guest, Life};
 use crate::fields::{FieldAccessMode, FieldsSnapshot, State};
 use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, json_of_payload};
@@ -65,13 +65,6 @@ pub(crate) struct MethodDispatcher {
     life: Life,
     /// Whether a timer of this call is probably a last action or a retry. It matters for an ended object.
     needs_timers: bool,
-}
-
-/// Whether the running call is on the id's present object.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Life {
-    Present,
-    Ended { may_ask: bool, in_place: bool },
 }
 
 /// [`run`] for one type of object. It is the only code that is compiled separately for each type.

@@ -25,7 +25,7 @@ use fogfun_core::support::DataFeature;
 use fogfun_core::{Context, FunctionError, TypedValue};
 use smol_str::SmolStr;
 
-pub(crate) use self::entered::{Entered, Guest};
+pub(crate) use self::entered::{Entered, Guest, Life};
 use crate::Result;
 use crate::call::{CallMessage, StoredCall};
 use crate::class::Method;

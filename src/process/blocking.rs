@@ -21,7 +21,7 @@ pub fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
     POOL.run(work)
 }
 
-/// Like [`unblock`], for work that nobody waits for.
+/// Like [`unblock`], for work whose result is not needed.
 pub fn detach(work: impl FnOnce() + Send + 'static) {
     unblock(work).detach();
 }

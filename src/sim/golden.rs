@@ -15,11 +15,11 @@ use super::workload::{CaseError, SimulationCase, Workload};
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0x6a9c_9318_93b4_1fed),
-    (Workload::Counting, 2, 0x65ab_b85f_774c_5727),
-    (Workload::Counting, 3, 0x9dfd_5434_f74b_7d8b),
-    (Workload::Trees, 1, 0x8505_998a_e005_8afe),
-    (Workload::Trees, 2, 0xf66f_d972_7a2c_9cf0),
-    (Workload::Trees, 3, 0x8974_0668_035c_e04b),
+    (Workload::Counting, 2, 0x7d0c_970a_5876_db57),
+    (Workload::Counting, 3, 0xe8ac_38c9_1b65_e149),
+    (Workload::Trees, 1, 0x4faf_697f_bdc8_2c81),
+    (Workload::Trees, 2, 0xf08d_8f68_c441_e74d),
+    (Workload::Trees, 3, 0x4164_7ba6_ecbb_c24f),
 ];
 
 /// Repeats the runs.

@@ -30,7 +30,7 @@ use letters::DeadLetterView;
 
 use super::channels::credit_of;
 use super::delayed::TimerKey;
-use super::failed_continuations::release_for;
+use super::dropped_continuations::release_for;
 use super::instances::{Instance, InstanceIndex, Instances, SchedulingState};
 use super::io::AddressedEnvelope;
 use super::io::ShellRequest;

@@ -37,8 +37,8 @@ use group::{GroupReader, LetterGroup};
 use index::{IndexedLetter, LetterIndex, LetterPlace, scan_unchecked};
 
 use super::damage::damaged;
+use super::dropped_continuations::release_for_letter;
 use super::epochs::EpochTracker;
-use super::failed_continuations::release_for_letter;
 use super::io::AddressedEnvelope;
 use super::outputs::OutputQueue;
 use super::storage::Storage;

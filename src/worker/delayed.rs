@@ -49,7 +49,7 @@ pub(crate) struct Timers {
     cancelled: BTreeMap<TimerKey, Epoch>,
     /// The delayed messages scheduled in the working epoch, which the next cut must store.
     fresh: Vec<TimerKey>,
-    /// Has the [entries](TimerKey::index_entries) of all messages, also of those in the base.
+    /// Has the [entries](TimerKey::index_entries) of all messages with a token, also of those in the base.
     index: DueIndex,
     count: usize,
     memory_bytes: usize,
@@ -84,6 +84,7 @@ impl Timers {
         for entry in timer.index_entries(delayed.target.id(), delayed.token.as_deref()) {
             self.index.insert(timer.group(), entry);
         }
+        self.count_unlisted(&timer, delayed.target.id(), delayed.token.as_deref(), 1);
         if delayed.persisted == Epoch(0) {
             self.fresh.push(timer.clone());
         }
@@ -220,7 +221,14 @@ impl Timers {
         for entry in timer.index_entries(delayed.target.id(), delayed.token.as_deref()) {
             self.index.remove(timer.group(), entry);
         }
+        self.count_unlisted(timer, delayed.target.id(), delayed.token.as_deref(), -1);
         Some(delayed)
+    }
+
+    fn count_unlisted(&mut self, timer: &TimerKey, target_id: &str, token: Option<&str>, change: isize) {
+        if token.is_none() {
+            self.index.count_unlisted(timer.group(), target_id != timer.sender_id(), change);
+        }
     }
 
     /// Replays a log record. `hides` is set if it deletes a key that the base holds or may get.
@@ -259,6 +267,7 @@ impl Timers {
                 }
                 count += 1;
                 entries.extend(timer.index_entries(target_id, token));
+                self.count_unlisted(&timer, target_id, token, 1);
                 head.get_or_insert(timer);
             }
             ControlFlow::Continue(())
@@ -396,15 +405,64 @@ impl Timers {
         after: &TimerKey,
         visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
-        let mut prefixes: Vec<_> = self.prefixes(id, SENT).collect();
+        let mut prefixes = self.prefixes_of_sender(id);
         let key = IndexKey::new(id, AWAITED);
         for group in KeyGroup::all() {
             prefixes
                 .extend(self.index.due_ms(group, key).map(|due_ms| TimerKey::prefix(due_ms, group, None)));
         }
+
+        // Only a walk through a key group finds its messages without a token.
+        let own_group = KeyGroup::from_id(id);
+        let needs_walk = |group: &KeyGroup| {
+            let unlisted = self.index.unlisted(*group);
+            unlisted.for_others > 0 || *group == own_group && unlisted.all > 0
+        };
+        let mut groups: BTreeSet<_> = KeyGroup::all().filter(needs_walk).collect();
+        if !groups.is_empty() {
+            groups.extend(prefixes.iter().map(TimerKey::group));
+            return self.visit_groups(base, &groups, after, visit);
+        }
+
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.0.starts_with(&earlier.0));
         self.visit_prefixes(base, prefixes, after, visit)
+    }
+
+    /// Visits all messages that an id has sent, and few others.
+    fn visit_near_sender<B: BaseRead>(
+        &self,
+        base: &B,
+        id: &str,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<(), BaseError> {
+        let group = KeyGroup::from_id(id);
+        if self.index.unlisted(group).all > 0 {
+            return self.visit_groups(base, &BTreeSet::from([group]), &TimerKey::default(), visit);
+        }
+        self.visit_prefixes(base, self.prefixes_of_sender(id), &TimerKey::default(), visit)
+    }
+
+    /// Like [`visit`](Self::visit), for the messages that the ids of some key groups have sent.
+    fn visit_groups<B: BaseRead>(
+        &self,
+        base: &B,
+        groups: &BTreeSet<KeyGroup>,
+        after: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<(), BaseError> {
+        let heads = self.heads.iter().filter(|head| groups.contains(&head.group()));
+        let heads = heads.map(|head| head.clone().max(after.in_group_of(head))).collect();
+        let mut visit_own = |timer: &TimerKey, delayed: &DelayedMessage| {
+            if groups.contains(&timer.group()) { visit(timer, delayed) } else { ControlFlow::Continue(()) }
+        };
+        self.visit_with_prefix(base, heads, &[], after, &mut visit_own).map(drop)
+    }
+
+    /// The prefixes of the keys under which an id may have sent a message with a token, in order.
+    fn prefixes_of_sender(&self, id: &str) -> Vec<TimerKey> {
+        let due_times = self.index.due_ms_of_id(id).into_iter();
+        due_times.map(|due_ms| TimerKey::prefix(due_ms, KeyGroup::from_id(id), Some(id))).collect()
     }
 
     /// Like [`visit`](Self::visit), but includes the message at `first`.
@@ -429,16 +487,14 @@ impl Timers {
         visit: &mut dyn FnMut(&TimerKey, &DelayedMessage),
     ) -> usize {
         let mut cost = 0;
-        let prefixes = self.prefixes(sender.id(), SENT);
-        let _found_in_part =
-            self.visit_prefixes(base, prefixes, &TimerKey::default(), &mut |timer, delayed| {
-                cost += 1;
-                if delayed.envelope.caller.as_ref() == Some(sender) {
-                    cost += delayed.envelope.value.bytes().len();
-                    visit(timer, delayed);
-                }
-                if cost < SEARCH_COST_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            });
+        let _found_in_part = self.visit_near_sender(base, sender.id(), &mut |timer, delayed| {
+            cost += 1;
+            if delayed.envelope.caller.as_ref() == Some(sender) {
+                cost += delayed.envelope.value.bytes().len();
+                visit(timer, delayed);
+            }
+            if cost < SEARCH_COST_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
         cost
     }
 
@@ -449,8 +505,7 @@ impl Timers {
         sender: &Address,
     ) -> Result<Vec<(TimerKey, DelayedMessage)>, BaseError> {
         let mut found = Vec::new();
-        let prefixes = self.prefixes(sender.id(), SENT);
-        self.visit_prefixes(base, prefixes, &TimerKey::default(), &mut |timer, delayed| {
+        self.visit_near_sender(base, sender.id(), &mut |timer, delayed| {
             if delayed.envelope.caller.as_ref() == Some(sender) {
                 found.push((timer.clone(), delayed.clone()));
             }
@@ -649,20 +704,24 @@ impl TimerKey {
         with(&key)
     }
 
-    /// The entries by which the index finds this message: by its sender's id, by its token, and by its
-    /// target's id if that is another.
+    /// The entries by which the index finds a message with a token: by its sender's id with that token, and
+    /// by its target's id if that is another.
     fn index_entries(&self, target_id: &str, token: Option<&str>) -> impl Iterator<Item = u64> + use<> {
+        let id = self.sender_id();
+        let keys = [
+            token.map(|token| IndexKey::new(id, token)),
+            token.filter(|_| target_id != id).map(|_| IndexKey::new(target_id, AWAITED)),
+        ];
+        let due_ms = self.due_ms();
+        keys.into_iter().flatten().map(move |key| key.entry(due_ms))
+    }
+
+    fn sender_id(&self) -> &str {
         let (length, rest) = (self.0[HEAD_BYTES], &self.0[HEAD_BYTES + 1..]);
         let Ok(id) = std::str::from_utf8(&rest[..usize::from(length)]) else {
             unreachable!("whole keys alone come into memory")
         };
-        let keys = [
-            Some(IndexKey::new(id, SENT)),
-            token.map(|token| IndexKey::new(id, token)),
-            (target_id != id).then(|| IndexKey::new(target_id, AWAITED)),
-        ];
-        let due_ms = self.due_ms();
-        keys.into_iter().flatten().map(move |key| key.entry(due_ms))
+        id
     }
 
     /// The arrival number that the message got in its sender's key group.
@@ -744,9 +803,8 @@ fn cancelled_bytes(timer: &TimerKey) -> usize {
     2 * (size_of::<TimerKey>() + size_of::<Epoch>()) + timer.0.len()
 }
 
-/// The names under which the index has the messages that an id has sent, and those that other ids have sent
-/// to it. A token with the same text only adds candidates.
-const SENT: &str = "\0sent";
+/// The name under which the index has the messages that other ids have sent to an id. A token with the same
+/// text only adds candidates.
 const AWAITED: &str = "\0awaited";
 /// Bytes of the due time and the key group.
 const HEAD_BYTES: usize = 10;

@@ -1,12 +1,15 @@
-//! An index of delayed messages by an id and a name, such as a cancellation token. At 8 bytes for each entry,
-//! a million fit on a small board.
+//! An index of the delayed messages that have a cancellation token, as all timers of objects do. At 8 bytes
+//! for each entry, a million fit on a small board. Other messages are only counted, so they take no memory.
 //!
 //! An entry has the message's key group and due time, which is how the message's key in the base begins:
 //!
 //! ```text
-//! hash of id and name, 21 bits │ due ms, 43 bits       sorted, in a list for each key group
+//! hash of the id, 7 bits │ hash of id and name, 14 bits │ due ms, 43 bits   sorted, in a list for each key
+//! group
 //! ```
 //! Different messages may have equal entries, which are all kept. Callers verify a match against the message.
+
+use std::collections::BTreeSet;
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::value::key_group::KeyGroup;
@@ -15,7 +18,16 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 #[derive(Debug)]
 pub(super) struct DueIndex {
     groups: Vec<Vec<u64>>,
+    unlisted: Vec<Unlisted>,
     capacity: usize,
+}
+
+/// The numbers of a key group's messages without a token.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Unlisted {
+    pub(super) all: usize,
+    /// Those whose target has another id than their sender.
+    pub(super) for_others: usize,
 }
 
 /// The hash of an id and a name, in the upper bits of an entry.
@@ -24,7 +36,9 @@ pub(super) struct IndexKey(u64);
 
 impl IndexKey {
     pub(super) fn new(id: &str, name: &str) -> Self {
-        Self(xxh3_64_with_seed(name.as_bytes(), xxh3_64(id.as_bytes())) << DUE_BITS)
+        let of_id = xxh3_64(id.as_bytes());
+        let of_name = xxh3_64_with_seed(name.as_bytes(), of_id) << DUE_BITS;
+        Self(of_id & ID_MASK | of_name & !ID_MASK)
     }
 
     pub(super) fn entry(self, due_ms: u64) -> u64 {
@@ -34,7 +48,8 @@ impl IndexKey {
 
 impl Default for DueIndex {
     fn default() -> Self {
-        Self { groups: vec![Vec::new(); usize::from(KEY_GROUPS)], capacity: 0 }
+        let groups = usize::from(KEY_GROUPS);
+        Self { groups: vec![Vec::new(); groups], unlisted: vec![Unlisted::default(); groups], capacity: 0 }
     }
 }
 
@@ -74,6 +89,26 @@ impl DueIndex {
         entries[from..until].chunk_by(u64::eq).map(|equal| equal[0] & DUE_MS_MAX)
     }
 
+    /// The times at which an id may have sent a message with any token, in order and each once.
+    pub(super) fn due_ms_of_id(&self, id: &str) -> BTreeSet<u64> {
+        let entries = &self.groups[KeyGroup::from_id(id).index()];
+        let of_id = IndexKey::new(id, "").0 & ID_MASK;
+        let from = entries.partition_point(|other| *other < of_id);
+        let same_hash = entries[from..].iter().take_while(|other| *other & ID_MASK == of_id);
+        same_hash.map(|entry| entry & DUE_MS_MAX).collect()
+    }
+
+    pub(super) fn unlisted(&self, group: KeyGroup) -> Unlisted {
+        self.unlisted[group.index()]
+    }
+
+    /// Counts a message without a token that comes, with a `change` of 1, or goes, with -1.
+    pub(super) fn count_unlisted(&mut self, group: KeyGroup, is_for_other: bool, change: isize) {
+        let Unlisted { all, for_others } = &mut self.unlisted[group.index()];
+        *all = all.saturating_add_signed(change);
+        *for_others = for_others.saturating_add_signed(change * isize::from(is_for_other));
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.capacity * size_of::<u64>()
     }
@@ -86,6 +121,7 @@ impl DueIndex {
     }
 }
 
+const ID_MASK: u64 = !(u64::MAX >> 7);
 const DUE_BITS: u32 = 43;
 /// The latest time that a delayed message may be due: the year 2248.
 pub(super) const DUE_MS_MAX: u64 = (1 << DUE_BITS) - 1;
@@ -101,6 +137,7 @@ mod tests {
         let mut index = DueIndex::default();
         (0..1_000).for_each(|number| index.insert(group, key.entry(number / 2)));
         assert!(index.due_ms(group, key).eq(0..500));
+        assert!(index.due_ms_of_id("a").into_iter().eq(0..500));
         for other in [IndexKey::new("a", "u"), IndexKey::new("b", "t")] {
             assert_eq!(index.due_ms(group, other).count(), 0);
         }

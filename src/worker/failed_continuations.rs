@@ -12,16 +12,15 @@ use fogfun_core::admin::{WaitingEnding, ended};
 use fogfun_core::function::owner::Owner;
 use fogfun_core::function::rejection;
 use fogfun_core::state::base::BaseRead;
-use fogfun_core::state::key::{CONNECTOR_TYPE, Key, address_of};
-use fogfun_core::state::value::{DeadLetter, Envelope, decode_dead_letter};
-use fogfun_core::value::Address;
+use fogfun_core::state::value::decode_dead_letter;
 
 use super::admin::StateSearch;
 use super::channels::credit_of;
+use super::dropped_continuations::address_of_letter;
 use super::instances::{Instance, InstanceIndex};
 use super::invocation::envelope_hash;
 use super::io::AddressedEnvelope;
-use super::removal::is_state_with_questions;
+use super::waiting_clients::is_state_with_questions;
 use super::{InvocationMonitor, Worker};
 
 impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
@@ -82,23 +81,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         let keys = self.dead_letters.newest_keys(LETTERS_SEARCHED, &self.storage);
         keys.into_iter().filter_map(waiting_for).take(ENDINGS_NAMED).collect()
     }
-}
-
-/// Returns the message for the object of a dead letter that is dropped, if that object counts the letter.
-pub(super) fn release_for_letter(key: &[u8], dead: &DeadLetter) -> Option<AddressedEnvelope> {
-    let owner = Owner::read(&dead.letter.value).filter(|owner| !owner.is_dropped)?;
-    Some(release_for(address_of_letter(key)?, owner))
-}
-
-pub(super) fn release_for(target: Address, owner: Owner) -> AddressedEnvelope {
-    let envelope = Envelope::new(Some(target.clone()), owner.into_release(), None);
-    AddressedEnvelope { target, envelope }
-}
-
-/// Returns `None` for the dead letter of an ingress or egress.
-fn address_of_letter(key: &[u8]) -> Option<Address> {
-    let Key::DeadLetter { id, function_type, .. } = Key::decode(key)? else { return None };
-    address_of(function_type, id).filter(|address| *address.function_type() != CONNECTOR_TYPE)
 }
 
 /// How many dead letters of each group `status` reads. Behind more than these, the operator has enough to do.

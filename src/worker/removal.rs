@@ -20,7 +20,9 @@ use super::epochs::EpochTracker;
 use super::instances::InstanceIndex;
 use super::storage::Storage;
 use super::task_error::TaskError;
-use super::waiting_clients::{client_of_continuation, clients_of_questions, clients_of_timers};
+use super::waiting_clients::{
+    client_of_continuation, clients_of_questions, clients_of_timers, is_state_with_questions,
+};
 use super::{InvocationMonitor, Worker};
 
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
@@ -179,11 +181,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         self.journal.outdate_baselines();
         Ok(true)
     }
-}
-
-/// Whether an object keeps its open questions in this state, or those of the ended objects of its id.
-pub(super) fn is_state_with_questions(name: &str) -> bool {
-    name == questions::STATE || name == ended::STATE
 }
 
 /// Returns why an operator must not cancel a timer, if the runtime of its object has set it.

@@ -18,7 +18,6 @@ use serde::Deserialize;
 
 use crate::admin::StateSearch;
 use crate::delayed::{DelayedMessage, TimerKey};
-use crate::removal::is_state_with_questions;
 use crate::task_error::TaskError;
 use crate::{InvocationMonitor, Worker};
 
@@ -133,4 +132,9 @@ impl Continuation {
         }
         Address::new(REPLY_TYPE, &id).ok()
     }
+}
+
+/// Whether an object keeps its open questions in this state, or those of the ended objects of its id.
+pub(super) fn is_state_with_questions(name: &str) -> bool {
+    name == questions::STATE || name == ended::STATE
 }

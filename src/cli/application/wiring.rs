@@ -16,7 +16,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_TEXT_BYTES_MAX;
-use fogfun_disk::files::{PathError, read_small_text};
+use fogfun_disk::files::PathError;
 use fogfun_host::programs::interpreter;
 use fogfun_host::programs::shim::{ProgramExit, SHIM_COMMAND};
 use fogfun_process::spawn_thread;
@@ -98,7 +98,7 @@ fn import(
 /// start.
 pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     let path = data.join(KEPT_NAME);
-    let whole = read_small_text(&path).map_err(PathError::at(&path))?;
+    let whole = std::fs::read_to_string(&path).map_err(PathError::at(&path))?;
     Ok(whole.split(OBJECTS_MARK).next().unwrap_or_default().to_owned())
 }
 

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::function::steps;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -92,14 +91,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Ended {
-    /// Removes a state and returns it. That of open windows includes the readings of its step.
-    pub fn take_state(&mut self, name: &str) -> Option<TypedValue> {
-        let state = self.states.remove(name)?;
-        let step = steps::step_name(name).and_then(|step| self.states.remove(step.as_str()));
-        let joined = step.and_then(|step| steps::with_step(state.bytes(), step.bytes()));
-        Some(joined.map_or(state, |joined| TypedValue::new(windows::STATE_TYPENAME, joined)))
-    }
-
     pub fn encode(&self) -> Vec<u8> {
         let states = self.states.iter().filter(|_| !self.in_place).map(|(name, value)| (name.clone(), value));
         let all: Vec<_> =

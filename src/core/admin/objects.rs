@@ -13,8 +13,8 @@ pub use self::choices::Choice;
 pub use self::kind::Kind;
 use super::AdminValue;
 use crate::limits::VALUE_BYTES_DEFAULT;
-use crate::remote::method::CALL_TYPENAME;
 use crate::value::TypedValue;
+use crate::value::call::CALL_TYPENAME;
 
 /// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
 /// field.

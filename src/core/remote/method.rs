@@ -10,10 +10,8 @@ use serde::Deserialize;
 use smol_str::SmolStr;
 
 use crate::state::value::Envelope;
-pub use crate::value::call::call_text;
+pub use crate::value::call::{CALL_TYPENAME, call_text};
 use crate::value::question::QUESTION_TYPENAME;
-
-pub const CALL_TYPENAME: &str = "fogfun.types/call";
 
 /// Returns the name of the Python method to which a record is routed. A record from Kafka has no `method`
 /// header, so its topic is returned instead.

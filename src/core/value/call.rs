@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+pub const CALL_TYPENAME: &str = "fogfun.types/call";
+
 /// Formats a call as `remind(3, loud=true)`.
 pub fn call_text(bytes: &[u8]) -> Option<String> {
     let call = serde_json::from_slice(bytes).ok()?;

@@ -1,12 +1,12 @@
 //! `fogfun.mqtt.v1/ingress`: which records come in over MQTT, and to which functions they go.
 
 use fogfun_core::limits::{INGRESS_TOPICS_MAX, MESSAGE_IDS_REMEMBERED_MAX};
+use fogfun_mqtt::config::IngressTopics;
 use fogfun_mqtt::config::{
     IdScope, IdSource, MessageIdSource, PayloadFormat, Protocol, RetainedPolicy, Role, SessionConfig,
     Subscription, TopicPattern,
 };
 use fogfun_mqtt::routes;
-use fogfun_mqtt::routes::IngressTopics;
 use smol_str::SmolStr;
 
 use super::{id_template, mqtt};

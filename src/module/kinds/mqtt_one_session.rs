@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::shared_session::EgressSourceKind;
+use fogfun_mqtt::config::IngressTopics;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, SessionSharingMode, SharedSessionMembership};
-use fogfun_mqtt::routes::IngressTopics;
 
 use super::result_sources::{EgressQueueAssignment, sources_of};
 use super::{Specification, mqtt};

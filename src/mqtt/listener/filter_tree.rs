@@ -1,25 +1,17 @@
-//! Filters as a tree of topic levels: those of all client sessions, or those of an ingress.
-//!
-//! A topic visits only the branches that match it. Filters have at most 201 levels, which bounds recursion.
+//! The filters of client sessions, and their options.
 
 use fogfun_core::limits::TOPIC_SLASHES_MAX;
 use smol_str::SmolStr;
 
-use super::small_map::SmallMap;
 use crate::config::Qos;
+use crate::level_tree::LevelTree;
 use crate::topic::refused_character;
 
-#[derive(Clone, Default, Debug)]
-pub(crate) struct FilterTree<Options = SubscriptionOptions> {
-    /// The subtrees, by the next topic level. The wildcards are the children `+` and `#`.
-    children: SmallMap<SmolStr, Self>,
-    /// The subscribers whose filter ends here, by their numbers.
-    subscribers: SmallMap<u64, Options>,
-}
+pub(super) type FilterTree = LevelTree<SubscriptionOptions>;
 
 /// The options of one subscription.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct SubscriptionOptions {
+pub(super) struct SubscriptionOptions {
     /// The Subscription Options byte of an MQTT 5 SUBSCRIBE.
     pub(super) bits: u8,
     /// The subscription identifier, or 0.
@@ -60,66 +52,6 @@ impl SubscriptionOptions {
     }
 }
 
-impl<Options: Copy + Default> FilterTree<Options> {
-    pub(crate) fn insert(&mut self, filter: &str, subscriber: u64, options: Options) {
-        let mut node = self;
-        for level in filter.split('/') {
-            if node.children.get(level).is_none() {
-                node.children.insert(level.into(), Self::default());
-            }
-            let Some(child) = node.children.get_mut(level) else { unreachable!("it was just inserted") };
-            node = child;
-        }
-        node.subscribers.insert(subscriber, options);
-    }
-
-    pub(super) fn remove(&mut self, filter: &str, subscriber: u64) {
-        let (level, rest) = split(filter);
-        let Some(child) = self.children.get_mut(level) else { return };
-        match rest {
-            Some(rest) => child.remove(rest, subscriber),
-            None => _ = child.subscribers.remove(&subscriber),
-        }
-        if child.children.is_empty() && child.subscribers.is_empty() {
-            self.children.remove(level);
-        }
-    }
-
-    /// Appends the subscriptions that match a topic.
-    pub(crate) fn find(&self, topic: &str, found: &mut Vec<(u64, Options)>) {
-        if !topic.starts_with('$') {
-            return self.find_levels(Some(topic), found);
-        }
-        // No wildcard matches a first level that begins with `$` [4.7.2-1].
-        let (level, rest) = split(topic);
-        if let Some(child) = self.children.get(level) {
-            child.find_levels(rest, found);
-        }
-    }
-
-    fn find_levels(&self, levels: Option<&str>, found: &mut Vec<(u64, Options)>) {
-        if let Some(all) = self.wildcard("#") {
-            found.extend_from_slice(all.subscribers.as_slice());
-        }
-        let Some((level, rest)) = levels.map(split) else {
-            return found.extend_from_slice(self.subscribers.as_slice());
-        };
-        if let Some(child) = self.children.get(level) {
-            child.find_levels(rest, found);
-        }
-        if let Some(any) = self.wildcard("+") {
-            any.find_levels(rest, found);
-        }
-    }
-
-    /// Returns the child for the wildcard `name`. Wildcards sort before letters and digits, so a look at the
-    /// first child usually rules one out without a search.
-    fn wildcard(&self, name: &str) -> Option<&Self> {
-        let (first, _) = self.children.as_slice().first()?;
-        if name.as_bytes().first() < first.as_bytes().first() { None } else { self.children.get(name) }
-    }
-}
-
 pub(super) fn matches(filter: &str, topic: &str) -> bool {
     matches_by(filter, topic, |wanted, level| wanted == level)
 }
@@ -153,10 +85,4 @@ pub fn is_filter(filter: &str) -> bool {
 /// About the memory that a filter takes, in the tree and in its session, if it shares no level.
 pub(super) fn filter_bytes(filter: &str) -> usize {
     64 + 2 * filter.len() + filter.split('/').count() * size_of::<(SmolStr, FilterTree)>()
-}
-
-fn split(levels: &str) -> (&str, Option<&str>) {
-    // Levels are so short that this is faster than `split_once`.
-    let slash = levels.bytes().position(|byte| byte == b'/');
-    slash.map_or((levels, None), |at| (&levels[..at], Some(&levels[at + 1..])))
 }

@@ -20,10 +20,16 @@ use super::{
 };
 use crate::Result;
 use crate::call::StoredCall;
-use crate::dispatch::Life;
 use crate::egress::Egress;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE, is_timeout};
 use crate::served_class::ServedClass;
+
+/// Whether the running call is on the id's present object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Life {
+    Present,
+    Ended { may_ask: bool, in_place: bool },
+}
 
 /// An ended object, between the other contents of `_ended`.
 pub(crate) struct Entered {

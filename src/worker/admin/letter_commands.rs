@@ -13,7 +13,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::{Key, address_of};
 
 use crate::channels::credit_of;
-use crate::failed_continuations::release_for_letter;
+use crate::dropped_continuations::release_for_letter;
 use crate::io::AddressedEnvelope;
 use crate::task_error::TaskError;
 use crate::{CONNECTOR_TYPE, InvocationMonitor, Worker};

@@ -1,6 +1,7 @@
 //! A validated migration: which states it applies to, and their new names.
 
 use fogfun_core::admin::{Action, Migration, ended};
+use fogfun_core::function::steps;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::state::migration::MigrationStage;
 use fogfun_core::value::{TypeName, TypedValue};
@@ -71,7 +72,7 @@ impl MigrationPlan {
         let mut changed = Vec::new();
         let mut is_found = false;
         for mut ended in ended::objects(content) {
-            if let Some(value) = ended.take_state(name) {
+            if let Some(value) = steps::take_state(&mut ended, name) {
                 ended.states.extend(new_name.map(|new_name| (new_name.into(), value)));
                 is_found = true;
             }

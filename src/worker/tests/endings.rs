@@ -2,7 +2,9 @@
 
 mod cases;
 
-use std::cell::Cell;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::{ObjectAsk, ObjectRequest};
@@ -26,10 +28,10 @@ use crate::io::{Broadcast, WorkerInput};
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 
-thread_local! {
-    static IS_MENDED: Cell<bool> = const { Cell::new(false) };
-    static HAS_FAILED: Cell<bool> = const { Cell::new(false) };
-}
+/// The faults of the code, which its methods read. The test that holds `TURN` owns them.
+static IS_MENDED: AtomicBool = AtomicBool::new(false);
+static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+static TURN: Mutex<()> = Mutex::new(());
 
 #[derive(Default, State)]
 struct Article {}
@@ -66,7 +68,7 @@ struct Cart {
 
 impl Default for Cart {
     fn default() -> Self {
-        Self { cents: 0, note: "nobody".to_owned(), filling: String::new(), overflow: String::new() }
+        Self { cents: 0, note: "unnamed".to_owned(), filling: String::new(), overflow: String::new() }
     }
 }
 
@@ -111,8 +113,8 @@ impl Cart {
     #[then]
     fn priced(&mut self, cx: &mut Cx<Self>, cents: Answer<u32>) -> Result {
         let note = self.note.clone();
-        let fault = if IS_MENDED.get() { "" } else { &note };
-        if fault == "raises" || fault == "raises once" && !HAS_FAILED.replace(true) {
+        let fault = if IS_MENDED.load(Relaxed) { "" } else { &note };
+        if fault == "raises" || fault == "raises once" && !HAS_FAILED.swap(true, Relaxed) {
             return Err(FunctionError::new("a bug"));
         }
         if fault == "rejects" {
@@ -122,7 +124,7 @@ impl Cart {
         let price = cents.as_ref().ok().copied();
         self.cents += price.unwrap_or(1000);
         match (note.as_str(), price) {
-            ("rejects late", _) if !IS_MENDED.get() => return reject("sold out"),
+            ("rejects late", _) if !IS_MENDED.load(Relaxed) => return reject("sold out"),
             ("refuses", _) => return refuse(402, "sold out"),
             ("asks for ever", _) => self.step(cx, "add 0".to_owned())?,
             ("uses a table", _) => Self::ITEMS.set(cx, &"tea".to_owned(), 1)?,
@@ -152,7 +154,7 @@ impl Cart {
     fn hour(&mut self, cx: &mut Cx<Self>, hour: Window) -> Result {
         let sum = hour.value.sum.to_string();
         match self.note.as_str() {
-            "hour fails" if IS_MENDED.get() => cx.publish(Self::OUT, format!("hour fails {sum}")),
+            "hour fails" if IS_MENDED.load(Relaxed) => cx.publish(Self::OUT, format!("hour fails {sum}")),
             "hour fails" => return reject("no tariff"),
             "counts at once" => self.cents += sum.parse::<u32>()?,
             _ => self.step(cx, format!("add {sum}"))?,
@@ -174,13 +176,14 @@ impl Cart {
     }
 }
 
-fn app() -> App {
-    IS_MENDED.set(false);
-    HAS_FAILED.set(false);
-    App::new("test").zone("UTC").with::<Cart>().with::<Article>()
+fn app() -> (App, MutexGuard<'static, ()>) {
+    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    IS_MENDED.store(false, Relaxed);
+    HAS_FAILED.store(false, Relaxed);
+    (App::new("test").zone("UTC").with::<Cart>().with::<Article>(), turn)
 }
 
-struct Shop(Linked);
+struct Shop(Linked, #[expect(dead_code, reason = "it is only held")] MutexGuard<'static, ()>);
 
 impl Shop {
     fn new() -> Self {
@@ -188,14 +191,15 @@ impl Shop {
     }
 
     fn with_limits(mut limits: WorkerLimits) -> Self {
-        let module = Module::from(app());
+        let (app, turn) = app();
+        let module = Module::from(app);
         let yaml = module.with_wiring("kind: fogfun.mqtt.v1/broker\nspec: {address: 'mqtt://broker'}\n");
         limits.sizes = SizeLimits { value_bytes: 256 * 1024, effects_bytes: 1024 * 1024, ..limits.sizes };
         limits.memory_bytes = limits.memory_bytes.max(32 * 1024 * 1024);
         let mut bench = Bench::with_application(1, limits, application(&yaml, module));
         bench.now = Instant::from_millis(FIRST_UNIX_MS);
         bench.restart(1);
-        Self(Linked::at(BrokerSettings::default(), bench))
+        Self(Linked::at(BrokerSettings::default(), bench), turn)
     }
 
     fn enqueue(&mut self, records: &[&str]) {
@@ -396,7 +400,8 @@ fn a_board_of_the_last_release_gets_none_of_the_new_data() {
 
 #[test]
 fn the_harness_fails_for_an_ordinary_timer_and_lists_a_quiet_one() -> Result {
-    let mut harness = Harness::new(app())?;
+    let (app, _turn) = app();
+    let mut harness = Harness::new(app)?;
     harness.publish("in/a", "note reminds last")?;
     assert!(harness.publish("in/a", "end").unwrap_err().to_string().contains("has set a timer for `ring`"));
 

@@ -27,7 +27,8 @@ fn act(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionEr
         ["clear"] => COUNT.clear(context),
         ["timer", delay] => context.send_after_with_token(hours(delay), own, "ring", delay),
         ["cancel", token] => context.cancel(token),
-        ["wake", delay, id] => context.send_after(hours(delay), address(FEW, id), "ring"),
+        ["wake", delay, id] => context.send_after_with_token(hours(delay), address(FEW, id), "ring", &text),
+        ["plain", delay, id] => context.send_after(hours(delay), address(FEW, id), "ring"),
         _ => Ok(()),
     }
 }
@@ -166,6 +167,9 @@ fn the_timers_of_an_id_are_those_that_the_list_of_all_has_for_it() {
             let function_type = if random.bool() { FEW } else { MANY };
             match random.u32(..20) {
                 0..6 => tell(&mut bench, function_type, id, &format!("timer {hours}")),
+                // With the later seeds, some messages have no token.
+                6 if seed >= 2 => tell(&mut bench, function_type, &id, &format!("plain {hours} {id}")),
+                7 if seed >= 3 => tell(&mut bench, function_type, id, &format!("plain {hours} 0")),
                 6..12 => tell(&mut bench, function_type, id, &format!("wake {hours} {}", random.u32(..8))),
                 12..14 => tell(&mut bench, function_type, id, &format!("cancel {hours}")),
                 14 => bench.fold(),

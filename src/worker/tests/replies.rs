@@ -337,6 +337,9 @@ fn p10_a_timeout_that_is_given_up_closes_its_question() {
     give_up(&mut bench, TIMEOUT_TYPENAME);
     assert_eq!(heard(&mut bench), ["failed"]);
 
+    // The object counts the dead letter of its continuation for as long as that exists.
+    bench.ask_all(AdminRequest::DeadLetterDrop { letters: DeadLetterFilter::default() });
+    bench.live();
     bench.fold();
     assert_eq!(bench.stored(|key| matches!(key, Key::State { id: "x", .. })), 0);
 }

@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use smol_str::SmolStr;
 
 use super::state::State;
+use super::steps::take_state;
 use super::{Message, encode};
 use crate::admin::ended::Ended;
 use crate::function::effects::StateValue;
@@ -45,7 +46,7 @@ pub fn is_last_window(context: &Context<'_>) -> bool {
 /// Takes the windows `name` out of an ended object, and returns a message for each. An unreadable state has
 /// none, because it must not prevent its own removal.
 pub fn last_messages(name: &str, ended: &mut Ended) -> Vec<TypedValue> {
-    let Some(stored) = ended.take_state(name) else { return Vec::new() };
+    let Some(stored) = take_state(ended, name) else { return Vec::new() };
     let closed =
         serde_json::from_slice(stored.bytes()).map(State::<Box<RawValue>>::close_last).unwrap_or_default();
     closed.into_iter().map(|window| encode(&Message { closed: Some(window), ..Message::new(name) })).collect()

@@ -7,8 +7,6 @@
 
 use std::ops::Range;
 
-use crate::function::windows::steps::Step;
-use crate::function::windows::summary::Summary;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -49,9 +47,6 @@ const TIMER_SLACK_MS: i64 = 1_000;
 /// If the node's clock is set back by at most this much, readings without a timestamp do not become late.
 const SET_BACK_MS_MAX: i64 = 60_000;
 
-/// With fewer open windows than these, a [`Step`] would save nothing.
-const STEP_WINDOWS_MIN: i64 = 4;
-
 /// The windows of one id.
 #[derive(Serialize, Deserialize)]
 pub(super) struct State<A> {
@@ -63,7 +58,7 @@ pub(super) struct State<A> {
     #[serde(rename = "lag")]
     lag_ms: i64,
     /// The open windows, sorted by their end.
-    open: Vec<Open<A>>,
+    pub(super) open: Vec<Open<A>>,
     timer: Option<Timer>,
     /// The latest readings, for the time-weighted mean. Empty unless the windows are weighted.
     #[serde(default, skip_serializing_if = "Recent::is_empty")]
@@ -110,9 +105,14 @@ impl<A> State<A> {
     }
 
     /// Returns a state with these clocks and this timer, and other windows.
-    fn with_windows<B>(&self, open: Vec<Open<B>>) -> State<B> {
+    pub(super) fn with_windows<B>(&self, open: Vec<Open<B>>) -> State<B> {
         let Self { clock_ms, closed_until_ms, lag_ms, timer, .. } = *self;
         State { clock_ms, closed_until_ms, lag_ms, open, timer, recent: Recent::default() }
+    }
+
+    /// Whether a downtime or an outage has delayed a window.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.timer.is_some_and(|timer| timer.overdue_until_ms.is_some())
     }
 
     /// Whether a reading at `time_ms` might close a window.
@@ -274,43 +274,6 @@ impl<A> State<A> {
             })
         });
         closed
-    }
-}
-
-impl State<Summary> {
-    /// Begins a step for a reading at `time_ms` in the windows `spans`, if they are all open and that saves
-    /// enough.
-    pub(super) fn begin_step(
-        &self,
-        time_ms: i64,
-        spans: &[Range<i64>],
-        grid: [i64; 3],
-        base_bytes: usize,
-    ) -> Option<Step> {
-        let is_open = |span: &Range<i64>| {
-            self.open.binary_search_by_key(&(span.end, span.start), |it| (it.end_ms, it.start_ms)).is_ok()
-        };
-        let count = i64::try_from(self.open.len()).ok()?;
-        let is_overdue = self.timer.is_some_and(|timer| timer.overdue_until_ms.is_some());
-        if !(STEP_WINDOWS_MIN..=STEPS_MAX).contains(&count) || is_overdue || !spans.iter().all(is_open) {
-            return None;
-        }
-
-        let bounds = self.open.iter().flat_map(|window| [window.start_ms, window.end_ms]);
-        let start_ms = bounds.clone().filter(|bound| *bound <= time_ms).max()?;
-        let end_ms = bounds.filter(|bound| *bound > time_ms).min()?;
-        let Open { start_ms: first_start_ms, end_ms: first_end_ms, .. } = *self.open.first()?;
-        let first = Open { start_ms: first_start_ms, end_ms: first_end_ms, value: (), weight: None };
-        let head = self.with_windows(vec![first]);
-        Some(Step { span: (start_ms, end_ms), grid, base_bytes, value: None, head })
-    }
-
-    pub(super) fn with_step(mut self, step: Step) -> Self {
-        let time_ms = step.span().start;
-        for window in self.open.iter_mut().filter(|it| (it.start_ms..it.end_ms).contains(&time_ms)) {
-            window.value = step.value.map_or(window.value, |later| window.value.joined(later));
-        }
-        step.head.with_windows(self.open)
     }
 }
 

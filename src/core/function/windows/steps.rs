@@ -14,11 +14,17 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
 
-use super::state::State;
+use super::open_window::Open;
+use super::state::{STEPS_MAX, State};
 use super::summary::Summary;
+use crate::admin::ended::Ended;
+use crate::admin::windows::STATE_TYPENAME;
 use crate::limits::STATE_NAME_BYTES_MAX;
+use crate::value::TypedValue;
 
 const PREFIX: &str = "_step_";
+/// With fewer open windows than these, a step would save nothing.
+const WINDOWS_MIN: i64 = 4;
 /// A step of numbers below this cannot make the sum of a window infinite.
 pub(super) const NUMBER_MAX: f64 = 1e100;
 
@@ -46,6 +52,42 @@ impl Step {
     }
 }
 
+impl State<Summary> {
+    /// Begins a step for a reading at `time_ms` in the windows `spans`, if they are all open and that saves
+    /// enough.
+    pub(super) fn begin_step(
+        &self,
+        time_ms: i64,
+        spans: &[Range<i64>],
+        grid: [i64; 3],
+        base_bytes: usize,
+    ) -> Option<Step> {
+        let is_open = |span: &Range<i64>| {
+            self.open.binary_search_by_key(&(span.end, span.start), |it| (it.end_ms, it.start_ms)).is_ok()
+        };
+        let count = i64::try_from(self.open.len()).ok()?;
+        if !(WINDOWS_MIN..=STEPS_MAX).contains(&count) || self.is_overdue() || !spans.iter().all(is_open) {
+            return None;
+        }
+
+        let bounds = self.open.iter().flat_map(|window| [window.start_ms, window.end_ms]);
+        let start_ms = bounds.clone().filter(|bound| *bound <= time_ms).max()?;
+        let end_ms = bounds.filter(|bound| *bound > time_ms).min()?;
+        let Open { start_ms: first_start_ms, end_ms: first_end_ms, .. } = *self.open.first()?;
+        let first = Open { start_ms: first_start_ms, end_ms: first_end_ms, value: (), weight: None };
+        let head = self.with_windows(vec![first]);
+        Some(Step { span: (start_ms, end_ms), grid, base_bytes, value: None, head })
+    }
+
+    fn with_step(mut self, step: Step) -> Self {
+        let time_ms = step.span().start;
+        for window in self.open.iter_mut().filter(|it| (it.start_ms..it.end_ms).contains(&time_ms)) {
+            window.value = step.value.map_or(window.value, |later| window.value.joined(later));
+        }
+        step.head.with_windows(self.open)
+    }
+}
+
 /// Returns the name of the state for a step of the windows `name`. Windows with a very long name have none.
 pub fn step_name(name: &str) -> Option<SmolStr> {
     (PREFIX.len() + name.len() <= STATE_NAME_BYTES_MAX).then(|| format_smolstr!("{PREFIX}{name}"))
@@ -56,4 +98,12 @@ pub fn with_step(windows: &[u8], step: &[u8]) -> Option<Vec<u8>> {
     let step = Step::decode(step, windows.len())?;
     let state: State<Summary> = serde_json::from_slice(windows).ok()?;
     serde_json::to_vec(&state.with_step(step)).ok()
+}
+
+/// Removes a state of an ended object and returns it. That of open windows includes the readings of its step.
+pub fn take_state(ended: &mut Ended, name: &str) -> Option<TypedValue> {
+    let state = ended.states.remove(name)?;
+    let step = step_name(name).and_then(|step| ended.states.remove(step.as_str()));
+    let joined = step.and_then(|step| with_step(state.bytes(), step.bytes()));
+    Some(joined.map_or(state, |joined| TypedValue::new(STATE_TYPENAME, joined)))
 }

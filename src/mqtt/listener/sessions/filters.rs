@@ -22,8 +22,8 @@ use crate::listener::filter_tree::{FilterTree, SubscriptionOptions, filter_bytes
 use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::retained::{self, COST_MAX};
-use crate::listener::small_map::SmallMap;
 use crate::listener::storage_format::{StoredFilter, filter_key, retained_key};
+use crate::small_map::SmallMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionSubscriptions {

@@ -10,9 +10,9 @@
 
 use super::interrupted_records::{RecordFingerprint, ResendDeduplicator};
 use crate::listener::context::{LAZILY, ListenerContext};
-use crate::listener::small_map::SmallMap;
 use crate::listener::storage_format::{INTERRUPTED_ID, held_key};
 use crate::listener::wire::reader::Publish;
+use crate::small_map::SmallMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct UnreleasedIds {

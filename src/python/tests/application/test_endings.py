@@ -31,7 +31,7 @@ class Article(Function, app=app):
         Cart.of("a").step(record)
 class Cart(Function, app=app):
     cents: int = Field(0, publish="cents/{id}")
-    note: str = "nobody"
+    note: str = "unnamed"
     filling: str = ""
     overflow: str = ""
     out = Output("out/{id}", str)

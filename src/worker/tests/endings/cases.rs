@@ -4,7 +4,7 @@ use fogfun_core::admin::{AdminRequest, DeadLetterFilter, DeadLetterKind, ended};
 use fogfun_core::state::key::Key;
 use fogfun_objects::prelude::*;
 
-use super::{IS_MENDED, MINUTE, Shop, app};
+use super::{IS_MENDED, MINUTE, Relaxed, Shop, app};
 use crate::tests::case_tables::{Case, cases};
 
 const CASES: &str = include_str!("../../../python/tests/application/endings.txt");
@@ -32,7 +32,7 @@ impl Shop {
                 ("resume", _) => is_stalled = false,
                 ("wait", minutes) => self.wait(MINUTE * minutes.parse().unwrap()),
                 ("watch", topic) => watched = topic,
-                ("mend", _) => IS_MENDED.set(true),
+                ("mend", _) => IS_MENDED.store(true, Relaxed),
                 ("retry", kind) => {
                     let letters = if kind.is_empty() { DeadLetterFilter::default() } else { quiet() };
                     self.0.bench.ask_all(AdminRequest::DeadLetterRetry { letters });
@@ -109,7 +109,8 @@ fn each_case_has_its_results_in_the_harness() {
         !case.events.iter().any(needs_node) && !case.results.iter().any(|it| it.contains("letter"))
     };
     for Case { claim, events, mut results } in cases(CASES).into_iter().filter(is_possible) {
-        let mut harness = Harness::new(app()).unwrap();
+        let (app, _turn) = app();
+        let mut harness = Harness::new(app).unwrap();
         let mut published = Vec::new();
         for event in events {
             let effects = match event.strip_prefix("wait ") {

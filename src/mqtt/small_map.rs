@@ -13,38 +13,38 @@ type ItemsMut<'a, K, V, Item> = Map<slice::IterMut<'a, (K, V)>, fn(&'a mut (K, V
 
 /// A map that is stored as a sorted vector. Its methods behave like those of a `BTreeMap`.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct SmallMap<K, V>(Vec<(K, V)>);
+pub(crate) struct SmallMap<K, V>(Vec<(K, V)>);
 
 impl<K, V> SmallMap<K, V> {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self(Vec::new())
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn retain(&mut self, mut is_kept: impl FnMut(&K, &mut V) -> bool) {
+    pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&K, &mut V) -> bool) {
         self.0.retain_mut(|(key, value)| is_kept(key, value));
     }
 
-    pub(super) fn as_slice(&self) -> &[(K, V)] {
+    pub(crate) fn as_slice(&self) -> &[(K, V)] {
         &self.0
     }
 
-    pub(super) fn iter(&self) -> Items<'_, K, V, (&K, &V)> {
+    pub(crate) fn iter(&self) -> Items<'_, K, V, (&K, &V)> {
         self.0.iter().map(|(key, value)| (key, value))
     }
 
-    pub(super) fn iter_mut(&mut self) -> ItemsMut<'_, K, V, (&K, &mut V)> {
+    pub(crate) fn iter_mut(&mut self) -> ItemsMut<'_, K, V, (&K, &mut V)> {
         self.0.iter_mut().map(|(key, value)| (key, value))
     }
 
-    pub(super) fn keys(&self) -> Items<'_, K, V, &K> {
+    pub(crate) fn keys(&self) -> Items<'_, K, V, &K> {
         self.0.iter().map(|(key, _)| key)
     }
 
@@ -59,7 +59,7 @@ impl<K, V> SmallMap<K, V> {
 }
 
 impl<K: Ord, V> SmallMap<K, V> {
-    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -67,7 +67,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         Some(&self.0[place].1)
     }
 
-    pub(super) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -75,7 +75,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         Some(&mut self.0[place].1)
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
             Ok(place) => Some(std::mem::replace(&mut self.0[place].1, value)),
             Err(place) => {
@@ -85,7 +85,7 @@ impl<K: Ord, V> SmallMap<K, V> {
         }
     }
 
-    pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
