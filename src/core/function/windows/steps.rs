@@ -1,7 +1,7 @@
 //! The further readings of one step of sliding windows, which share a summary in a small state of their own.
 //!
 //! All readings between two boundaries count in the same windows. So only the first rewrites the open
-//! windows. The others change a [`Step`], which the next write of the open windows adds to them and deletes.
+//! windows. The others change a `Step`, which the next write of the open windows adds to them and deletes.
 //!
 //! Invariants:
 //! - A step's reading neither opens nor closes a window.
