@@ -250,7 +250,7 @@ class Command(unittest.TestCase):
 
     def test_a_command_that_only_describes_is_named_with_the_remedy(self) -> None:
         with self.assertRaisesRegex(RuntimeError, "echo does not answer the harness.* older .*set FOGFUN"):
-            Pipe(["echo", "{}"], dict(os.environ)).ask({})
+            Pipe(["echo", "{}"], dict(os.environ), wiring="").ask({})
 
     def test_without_a_module_the_harness_needs_no_command_to_refuse_a_topic(self) -> None:
         functions = program(lambda c, message: fogfun.send_egress(c, "a/out", *fogfun.value(message)))
