@@ -77,17 +77,33 @@ promise("one mistake is one group, which leads to its traceback without the mess
     estate.run(["dlq", "drop", "--type", "estate/badge", "--yes"]);
 });
 
-promise("a direct edit behind a busy object is its field's last change", async () => {
+promise("a correction behind a busy object says that it waits, and Cancel withdraws it", async ({ page, open, sees, button }) => {
+    const hasLitres = (litres) => until(async () => await estate.stored("well/busy/litres") === litres);
     estate.publish("well/busy", "1");
-    await until(async () => await estate.stored("well/busy/litres") === "1");
+    await hasLitres("1");
+    await open("ids/estate/well/busy");
+    await button("Edit litres").click();
+    const field = page.getByRole("textbox", { name: "New value of litres" });
+    await field.fill("50");
+
     fs.writeFileSync(estate.lock, "");
     try {
         estate.publish("well/busy", "2");
-        estate.run(["state", "set", "estate/well", "busy", "litres", "50"]);
-        assert.match(estate.run(["why", "estate/well", "busy"]), /a direct edit.*\n.*litres: 1 → 50/);
+        await button("Save").click();
+        await sees("The correction waits behind other messages");
+        await button("Cancel").click();
+        await field.waitFor({ state: "detached" });
     } finally {
         fs.rmSync(estate.lock);
     }
+
+    estate.publish("well/busy", "4");
+    await hasLitres("7");
+});
+
+promise("a direct edit of a state that no class declares is its last change", async () => {
+    for (const text of ["dry", "full"]) estate.run(["state", "set", "estate/well", "old", "note", text, "--type", "string"]);
+    assert.match(estate.run(["why", "estate/well", "old"]), /a direct edit.*\n.*note: "?dry"? → "?full/);
 });
 
 promise("a double click drops one dead letter", async ({ page, open, sees, button }) => {
