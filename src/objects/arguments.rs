@@ -217,6 +217,13 @@ impl<'a> Arguments<'a> {
             return Ok(Some(value));
         }
         let fields: Option<Map<String, Value>> = serde_json::from_slice(body.bytes()).ok();
+        if fields.is_none() && whole.is_none() && !is_empty(body) && !body.bytes().is_empty() {
+            return Err(serde::de::Error::custom(
+                "the body is neither a JSON object nor a form. Send JSON with `content-type: \
+                 application/json`",
+            ));
+        }
+
         let is_whole_meant = fields.is_none() || parameter.shape.kind() == Kind::Struct;
         match fields.and_then(|mut fields| fields.remove(parameter.name)) {
             // The fields of a form or a query string are all texts.

@@ -66,6 +66,13 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
         self.effects.context.headers().is_some_and(Headers::is_queued)
     }
 
+    /// The user that a proxy has named for this HTTP request. It is `None` if there is none, and for any
+    /// other record or message.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.effects.context.headers()?.user()
+    }
+
     /// Sends a message, and drops what its method returns. Messages to one object keep their order.
     ///
     /// ```no_run,standalone_crate

@@ -20,7 +20,7 @@ WITH_PYTHON = ["env", f"PATH={PATH}", f"PYTHONPATH={ROOT}/src/python"]
 SHOW = """
     @on_request
     def show(self):
-        return f"{dict(self.record.properties)['user']} sees {self.stock}"
+        return f"{self.record.user} sees {self.stock}"
 """
 MODULE = """kind: fogfun.python.v1/app
 spec: {file: app.py}
@@ -73,6 +73,7 @@ def main() -> None:
         assert curl("show", *as_bob) == "ada sees 5 200", curl("show", *as_bob)
         assert curl("show?user=bob", *as_bob, "--json", "{}") == "ada sees 5 200"
         assert curl("change?add=1", *as_bob)[-4:] in (" 403", " 405")
+        assert curl("change&add=1&x=/show", *as_bob).endswith(" 400")
         claim("GET calls only `show`, and neither a header nor the query replaces the user")
 
 

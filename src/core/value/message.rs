@@ -78,6 +78,13 @@ impl Headers {
         self.text(QUEUED) == Some("true")
     }
 
+    /// The user that a proxy has named for an HTTP request. A record from MQTT or Kafka has none, because its
+    /// sender chooses its properties.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.text("property.user").filter(|user| !user.is_empty() && self.bytes("topic").is_none())
+    }
+
     #[doc(hidden)]
     pub fn mark_queued(&mut self) {
         self.push(QUEUED, b"true".as_slice());

@@ -88,7 +88,7 @@ pub fn read(
     refuse_pages(&ingress.origins, headers)?;
 
     let url = match ingress.dialect {
-        RequestFormat::Fogfun if !has_body(headers) => Url::from_bare_request(uri, &ingress.path)?,
+        RequestFormat::Fogfun if !has_body(headers) => Url::from_bare_request(method, uri, &ingress.path)?,
         RequestFormat::Fogfun | RequestFormat::Playground => Url::from_uri(uri),
     };
     let (target, function_method) = target(ingress, functions, url.path)?;
@@ -328,6 +328,10 @@ fn passed_on(
     query: &str,
     method: Option<&str>,
 ) -> Result<Option<Headers>, ErrorResponse> {
+    if headers.get_all(USER_HEADER).iter().count() > 1 {
+        return Err(ErrorResponse::new(StatusCode::BAD_REQUEST, format!("more than one `{USER_HEADER}`")));
+    }
+
     let mut passed = Headers::new();
     if let Some(method) = method {
         passed.push(METHOD, method.as_bytes());
@@ -335,7 +339,9 @@ fn passed_on(
     for (name, value) in form::decoded_fields(&[query], QUERY_PROPERTIES_MAX)? {
         // A proxy sets such a header, and its client chooses the query.
         if !headers.contains_key(format!("{PROPERTY_PREFIX}{name}")) {
-            passed.push(&format!("property.{name}"), value.as_bytes());
+            // nginx omits the header at a location without a login.
+            let origin = if name == "user" { "query." } else { "" };
+            passed.push(&format!("property.{origin}{name}"), value.as_bytes());
         }
     }
     for (name, value) in headers {
@@ -390,6 +396,7 @@ pub const FORM: &str = "application/x-www-form-urlencoded";
 pub(crate) const TYPE_HEADER: &str = "fogfun-type";
 const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 const PROPERTY_PREFIX: &str = "fogfun-property-";
+const USER_HEADER: &str = "fogfun-property-user";
 const VENDOR_PREFIX: &str = "application/vnd.";
 const HEADERS_PASSED_ON: [&str; 4] = [IDEMPOTENCY_HEADER, "traceparent", "tracestate", "x-request-id"];
 const TYPE_HELP: &str = "use `content-type: text/plain`, `application/json`, or the name of the value's type";

@@ -220,6 +220,35 @@ fn fields_that_follow_the_id_without_a_question_mark_are_not_part_of_it() {
 }
 
 #[test]
+fn a_post_cannot_show_a_proxy_another_method_than_it_calls() {
+    for slash in ["/", "%2F", "%2f"] {
+        let uri = format!("/in/all/bill/7/pay&cents=3&x={slash}show");
+        assert_eq!(ask(0, "POST", &uri, &[]).unwrap_err().status, 400, "{uri}");
+        assert!(ask(0, "POST", &uri.replacen('&', "?", 1), &[]).is_ok(), "{uri}");
+    }
+
+    assert_eq!(ask(0, "POST", "/in/all/bill/7/pay&cents=3", &[]).unwrap().body, fields("cents=3"));
+    assert_eq!(ask(2, "GET", "/test/oven/roof&unit=m/s", &[]).unwrap().body, fields("unit=m/s"));
+}
+
+#[test]
+fn only_one_header_can_name_the_user() {
+    let json = ("content-type", JSON);
+    let headers = post("/in/test/fridge/1?user=office", &[json]).unwrap().headers.unwrap();
+    assert_eq!(headers.iter().collect::<Vec<_>>(), [("property.query.user", &b"office"[..])]);
+
+    let twice = [json, ("fogfun-property-user", "ada"), ("fogfun-property-user", "bob")];
+    assert_eq!(post("/in/test/fridge/1", &twice).unwrap_err().status, 400);
+
+    let named = |user| post("/in/test/fridge/1", &[json, ("fogfun-property-user", user)]).unwrap().headers;
+    assert_eq!(named("").unwrap().user(), None);
+    let mut headers = named("Jürgen").unwrap();
+    assert_eq!(headers.user(), Some("Jürgen"));
+    headers.push("topic", b"fridge/1".as_slice());
+    assert_eq!(headers.user(), None);
+}
+
+#[test]
 fn a_get_is_a_record_only_where_it_is_allowed_and_never_from_a_browser() {
     let get = |uri, agent| ask(2, "GET", uri, &[("user-agent", agent)]).map(|asked| asked.body);
     assert_eq!(get("/test/oven/1?temp=9.5", "Shelly/1"), Ok(fields("temp=9.5")));

@@ -363,6 +363,20 @@ fn the_fields_of_a_request_fill_the_parameters() -> Result {
     Ok(())
 }
 
+#[test]
+fn a_body_without_fields_does_not_leave_the_parameters_empty() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<House>())?;
+    for body in ["2", r#"["°C"]"#, r#""°C""#] {
+        let refused = harness.request("/home/house/a/heat", body);
+        assert_says(&failure(refused), "the body is neither a JSON object nor a form");
+    }
+
+    for body in ["", "null", "{}"] {
+        harness.request("/home/house/a/heat", body)?;
+    }
+    Ok(())
+}
+
 #[derive(Default, State)]
 struct Mistaken {
     #[home_assistant]

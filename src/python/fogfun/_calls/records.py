@@ -40,6 +40,12 @@ class Record:
     queued: bool = field(default=False, compare=False, repr=False)
     """Whether the record has waited while the node was away. The first live ones after a queue count too."""
 
+    @property
+    def user(self) -> Optional[str]:
+        """The user that a proxy has named for this HTTP request, or `None`."""
+        # The sender of a record from MQTT or Kafka chooses its properties.
+        return None if self.topic else dict(self.properties).get("user") or None
+
 
 @dataclass(frozen=True)
 class Tick:

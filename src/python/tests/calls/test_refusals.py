@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import unittest
 
-from fogfun import Refuse, Reject
+from fogfun import Record, Refuse, Reject
 from fogfun._calls.clients import CLIENT
 from fogfun._calls.headers import encode_headers
 from fogfun._calls.sending import message_to
@@ -71,6 +71,9 @@ MISTAKES = [
     ("*, to: int", {}, "needs `to`"),
     ("*, to: Literal['eco']", {"to": "hot"}, "`to` must be 'eco'"),
     ("*, to: List[int]", {"to": [1, "a"]}, r"`to\[1\]` must be"),
+    ("*, to: int = 1", '{"to": 60}', "heat: the body is neither a JSON object nor a form"),
+    ("*, to: int = 1", [60], "neither a JSON object nor a form"),
+    ("*, to: int = 1", 0, "neither a JSON object nor a form"),
     ("to: int", "many", "`to` must be a whole number"),
     ("to: int", "", "needs `to`"),
     ("plan: Plan", {"to": 60.5}, "`plan.to` must be a whole number"),
@@ -91,9 +94,18 @@ class Refusals(unittest.TestCase):
             self.assertEqual(shop.state("shop/card", "a", "cents"), 0)
 
     def test_a_method_can_refuse_by_the_user_that_a_proxy_has_named(self) -> None:
-        shop = Harness(load(KIOSK, ('"at most 100 €"', 'dict(self.record.properties)["user"]')))
-        with self.assertRaisesRegex(Refuse, "^ada$"):
-            shop.request("/shop/card/a/top_up", properties=[("user", "ada")])
+        shop = Harness(load(KIOSK, ('"at most 100 €"', "repr(self.record.user)")))
+        for properties, user in [([("user", "ada")], "'ada'"), ([("user", "")], "None"), ([], "None")]:
+            with self.subTest(properties), self.assertRaisesRegex(Refuse, f"^{user}$"):
+                shop.request("/shop/card/a/top_up", properties=properties)
+
+    def test_a_record_with_a_topic_has_no_user(self) -> None:
+        self.assertIsNone(Record("card/a", {}, False, [("user", "ada")], None).user)
+
+    def test_a_body_may_be_empty_and_a_method_without_parameters_takes_any(self) -> None:
+        for parameter, body in [("*, to: int = 1", ""), ("*, to: int = 1", b""), ("", "60")]:
+            home = Harness(load(KETTLE, ("PARAMETER", parameter), ("...", "return 7"), postponed=False))
+            self.assertEqual(home.request("/home/kettle/a/heat", body).reply, 7)
 
     def test_the_harness_raises_it(self) -> None:
         with self.assertRaisesRegex(Refuse, "at most 100 €"):
