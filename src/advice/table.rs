@@ -1,6 +1,5 @@
 //! The objects of one function type as a table: a row for each id, and a column for each field.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -9,7 +8,7 @@ use fogfun_core::admin::objects::{Class, ExpectedValue, Field, Kind, ObjectReque
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::jiff::Timestamp;
 use fogfun_core::jiff::civil::DateTime;
-use fogfun_core::value::Builtin;
+use fogfun_core::value::{BYTES_TYPENAME, Builtin};
 use serde_json::value::RawValue;
 
 use crate::value::{key, text_of};
@@ -186,23 +185,6 @@ impl Cell {
     }
 }
 
-/// Orders numbers by their value and before all texts. Within texts, `2` comes before `10`.
-pub fn compare(one: &str, other: &str) -> Ordering {
-    match (one.parse::<f64>(), other.parse::<f64>()) {
-        (Ok(one), Ok(other)) => one.total_cmp(&other),
-        (Ok(_), Err(_)) => Ordering::Less,
-        (Err(_), Ok(_)) => Ordering::Greater,
-        (Err(_), Err(_)) => parts_of(one).cmp(parts_of(other)),
-    }
-}
-
-/// Splits a text into runs of digits, which are ordered by their length first, and other runs.
-fn parts_of(text: &str) -> impl Iterator<Item = (usize, Vec<u8>)> {
-    let runs = text.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
-    runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { usize::MAX }, run.to_ascii_lowercase()))
-}
-
-const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 /// The state entries that one request lists. Chosen: a listing delays a record by at most the time to read
 /// one such page. benches/README.md says how long that is.
 const PAGE_ENTRIES: u32 = 1_000;
@@ -245,12 +227,5 @@ mod tests {
         for page in 1..20 {
             assert_eq!(read(&states, page), expected, "{page}");
         }
-    }
-
-    #[test]
-    fn numbers_and_numbered_names_are_ordered_by_value() {
-        let mut texts = ["m10", "9.5", "M2", "-3", "hall", "10"];
-        texts.sort_by(|one, other| compare(one, other));
-        assert_eq!(texts, ["-3", "9.5", "10", "hall", "M2", "m10"]);
     }
 }

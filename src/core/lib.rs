@@ -26,6 +26,8 @@ pub mod journal;
 #[doc(hidden)]
 pub mod limits;
 #[doc(hidden)]
+pub mod list;
+#[doc(hidden)]
 pub mod remote;
 #[doc(hidden)]
 pub mod state;

@@ -48,8 +48,12 @@ pub enum DataFeature {
     WholeEndings = 18,
     /// The further readings of a sliding window's step, in a state of their own.
     WindowSteps = 19,
+    /// Questions for the list of a class's objects.
+    Lists = 20,
+    /// Hashes of HTTP requests that cover their user, and ignore how their JSON is written.
+    CanonicalRequests = 21,
     /// A new feature goes before this variant.
-    End = 20,
+    End = 22,
 }
 
 /// The kinds of stored data that a board understands: each [`DataFeature`] with a lower number.

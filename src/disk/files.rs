@@ -92,12 +92,22 @@ impl FileDisk {
 
 /// Reads a configuration file or a secret. Fails as soon as the file exceeds [`MODULE_BYTES_MAX`].
 pub fn read_small(path: &Path) -> io::Result<Vec<u8>> {
+    read_at_most(path, MODULE_BYTES_MAX)
+}
+
+/// Reads an application's declarations or its wiring, which FogFun has written. They grow with its code.
+pub fn read_generated(path: &Path) -> io::Result<String> {
+    /// Chosen: room for more than 10,000 fields, and little enough for the smallest board.
+    const BYTES_MAX: usize = 16 * 1024 * 1024;
+    String::from_utf8(read_at_most(path, BYTES_MAX)?).map_err(io::Error::other)
+}
+
+fn read_at_most(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| unreadable(path, error))?;
-    file.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > MODULE_BYTES_MAX {
-        let text =
-            format!("the file is larger than {MODULE_BYTES_MAX} bytes; check that it is the right file");
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > bytes_max {
+        let text = format!("the file is larger than {bytes_max} bytes; check that it is the right file");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
     Ok(bytes)

@@ -38,6 +38,8 @@ pub struct HttpIngress {
     pub targets: AllowedTargets,
     /// Functions, each with one of its methods. A path to such a function ends with a method's name.
     pub function_methods: Vec<(TypeName, String)>,
+    /// Those of the methods that get a request's body as it was sent, whatever its type.
+    pub raw_methods: Vec<(TypeName, String)>,
     /// Origins whose web pages may send records (`https://panel.example`). Other origins are refused, because
     /// any web page can make a browser send requests into its local network.
     pub origins: Vec<String>,
@@ -57,6 +59,10 @@ impl HttpIngress {
     pub fn methods_of(&self, function_type: &str) -> Vec<&str> {
         let own = self.function_methods.iter().filter(|(function, _)| function.as_str() == function_type);
         own.map(|(_, method)| method.as_str()).collect()
+    }
+
+    pub fn is_raw(&self, function_type: &TypeName, method: &str) -> bool {
+        self.raw_methods.iter().any(|(function, name)| function == function_type && name == method)
     }
 
     /// The methods that send a record, as in an `allow` header.

@@ -11,12 +11,14 @@ use embassy_time::Instant;
 use fogfun_core::admin::{ConnectorStatus, flow_keys};
 use fogfun_core::connector::id::DeduplicationKey;
 use fogfun_core::connector::io::DriverMessage;
-use fogfun_core::connector::replies::{REPLY_TYPE, keyed_client};
+use fogfun_core::connector::replies::{REPLY_TYPE, keyed_client, reply_key};
 use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorPlacement, ConnectorRole, ConnectorStart, DecodedRecord,
     DryRunSubstitute, OfferOutcome, OutboxPolicy, OutgoingValue, SendError, WorkerApi,
 };
 use fogfun_core::remote::config::ServedTypes;
+use fogfun_core::support::DataFeature;
+use fogfun_core::value::canonical_json::canonical_json;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
@@ -47,10 +49,25 @@ impl PostedRecord {
     /// too, since the hash includes the properties.
     pub fn keyed_client(&self) -> Option<Address> {
         let (key, _) = self.idempotency.as_ref()?;
+        self.client_for(key, &canonical_json(self.value.bytes()))
+    }
+
+    /// Returns the reply address that 0.1.7 gives a waiting request, if that is not its
+    /// [`keyed_client`](Self::keyed_client).
+    pub fn former_client(&self) -> Option<Address> {
+        let (key, _) = self.idempotency.as_ref()?;
+        let body = self.value.bytes();
+        if self.reply_to.is_none() || canonical_json(body) == body {
+            return None;
+        }
+        self.client_for(key, body)
+    }
+
+    fn client_for(&self, key: &[u8], body: &[u8]) -> Option<Address> {
         let headers = self.headers.iter().flat_map(|headers| headers.iter());
         let headers = headers.filter(|(name, _)| *name == METHOD || name.starts_with("property."));
-        let Self { target, value, .. } = self;
-        let parts = [target.function_type().as_str().as_bytes(), target.id().as_bytes(), key, value.bytes()];
+        let target = &self.target;
+        let parts = [target.function_type().as_str().as_bytes(), target.id().as_bytes(), key, body];
 
         let mut hash = Xxh3Default::new();
         for part in parts.into_iter().chain(headers.flat_map(|(name, value)| [name.as_bytes(), value])) {
@@ -128,13 +145,31 @@ impl Connector for HttpConnector {
         let Some(AcceptRequest { request, record }) = message.get() else {
             unreachable!("the server sends only this")
         };
-        let PostedRecord { target, value, headers, idempotency, reply_to } = record.clone();
-        let repeat_key = idempotency.map(|(id, remembered)| DeduplicationKey {
-            scope: [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat(),
-            id,
-            payload_hash: hash_request(&value, headers.as_deref()),
-            arguments_hash: None,
-            remembered,
+        let PostedRecord { target, value, headers, idempotency, mut reply_to } = record.clone();
+        let is_canonical = worker.shared().features().has(DataFeature::CanonicalRequests);
+
+        // A reply that is stored under the former address stays there.
+        if let Some(former) = record.former_client() {
+            let stored = worker.keys().read(&reply_key(former.id()).to_vec());
+            if !is_canonical || matches!(stored, Ok(Some(_))) {
+                reply_to = Some(former);
+            }
+        }
+
+        let repeat_key = idempotency.map(|(id, remembered)| {
+            let former_hash = hash_as_sent(&value, headers.as_deref());
+            DeduplicationKey {
+                scope: [SCOPE_PREFIX, target.function_type().as_str().as_bytes()].concat(),
+                id,
+                payload_hash: if is_canonical {
+                    hash_request(&value, headers.as_deref())
+                } else {
+                    former_hash
+                },
+                former_payload_hash: is_canonical.then_some(former_hash),
+                arguments_hash: None,
+                remembered,
+            }
         });
         let targets = std::slice::from_ref(target.function_type());
         let id = Some(target.id().into());
@@ -158,10 +193,21 @@ impl Connector for HttpConnector {
     }
 }
 
-/// Hashes a request's body and the method that it calls. Other headers may differ in each attempt.
+/// Hashes what a request means: its body, the method that it calls, and its user. Other headers may differ in
+/// each attempt.
 fn hash_request(body: &TypedValue, headers: Option<&Headers>) -> u64 {
-    let method = headers.and_then(|headers| headers.bytes(METHOD)).unwrap_or_default();
-    xxh3_64_with_seed(body.bytes(), xxh3_64(method))
+    let user = headers.and_then(Headers::user).unwrap_or_default();
+    let seed = xxh3_64_with_seed(user.as_bytes(), hash_method(headers));
+    xxh3_64_with_seed(&canonical_json(body.bytes()), seed)
+}
+
+/// Hashes a request as 0.1.7 does: by the bytes of its body and its method.
+fn hash_as_sent(body: &TypedValue, headers: Option<&Headers>) -> u64 {
+    xxh3_64_with_seed(body.bytes(), hash_method(headers))
+}
+
+fn hash_method(headers: Option<&Headers>) -> u64 {
+    xxh3_64(headers.and_then(|headers| headers.bytes(METHOD)).unwrap_or_default())
 }
 
 /// With the target's function type appended, the namespace of the idempotency keys of HTTP requests.

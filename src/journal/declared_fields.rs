@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::objects::{Choice, Declarations, Field, Kind};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::value::UnknownFields;
+use fogfun_disk::files::read_generated;
 
 /// The fields of all classes, in the order of their function types.
 #[derive(Default)]
@@ -26,7 +27,7 @@ pub(super) struct DeclaredField {
 impl DeclaredFields {
     /// Reads the fields of the application that last ran on the data directory `data`.
     pub(super) fn read(data: &Path) -> Self {
-        let json = std::fs::read_to_string(data.join(Declarations::FILE_NAME)).unwrap_or_default();
+        let json = read_generated(&data.join(Declarations::FILE_NAME)).unwrap_or_default();
         let declared = Declarations::parse(&json);
 
         let mut fields = Vec::new();

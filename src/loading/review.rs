@@ -10,7 +10,7 @@ use std::path::Path;
 
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::objects::Declarations;
-use fogfun_disk::files::{PathError, create_directory, replace_file, sync_directory};
+use fogfun_disk::files::{PathError, create_directory, read_generated, replace_file, sync_directory};
 use fogfun_module::REVIEW_MARK;
 use fogfun_objects::edits;
 use serde::Deserialize;
@@ -111,7 +111,7 @@ impl Review {
 
 /// Returns the declarations of the code that last ran on `data`.
 pub(crate) fn kept_declarations(data: &Path) -> io::Result<String> {
-    std::fs::read_to_string(data.join(Declarations::FILE_NAME))
+    read_generated(&data.join(Declarations::FILE_NAME))
 }
 
 /// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
@@ -121,7 +121,7 @@ pub(crate) fn keep_declarations(data: &Path, declarations: &str) -> Result<(), P
 
 pub(crate) fn keep_file(data: &Path, name: &str, text: &str) -> Result<(), PathError> {
     let path = data.join(name);
-    if std::fs::read_to_string(&path).is_ok_and(|before| before == text) {
+    if read_generated(&path).is_ok_and(|before| before == text) {
         return Ok(());
     }
     create_directory(data)

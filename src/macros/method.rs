@@ -230,7 +230,7 @@ impl Parameter {
         let written = &self.written;
         let role = match &self.role {
             ParameterRole::Value => quote_spanned!(written.span()=> generated::Role::value::<#written>()),
-            ParameterRole::Answer => quote!(generated::Role::Answer),
+            ParameterRole::Answer => quote_spanned!(written.span()=> generated::answer_role::<#written>()),
             ParameterRole::Tick => quote!(generated::Role::Tick),
             ParameterRole::Window(windows) => quote!(generated::Role::window(&#windows)),
         };

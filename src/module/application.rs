@@ -8,6 +8,7 @@ use std::sync::Arc;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::router::Router;
 use fogfun_core::function::{AsyncOperation, Context, Directory, Handlers, StatefulFunction, WithKinds};
+use fogfun_core::list::LIST_TYPE;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
@@ -452,7 +453,7 @@ impl BoundFunctions for Application {
 impl Directory for Application {
     fn binds_function(&self, function_type: &TypeName) -> bool {
         // An HTTP reply is always accepted. It is dropped later if its client has stopped waiting.
-        *function_type == REPLY_TYPE || self.bound(function_type).is_some()
+        self.bound(function_type).is_some() || [REPLY_TYPE, LIST_TYPE].contains(function_type)
     }
 
     fn has_egress(&self, egress: &TypeName) -> bool {

@@ -108,7 +108,8 @@ type Trace = fn(&mut ShapeTracer) -> Shape;
 
 pub enum Role {
     Value(Trace),
-    Answer,
+    /// The parameter receives the answers to a question. The function says whether a list is among them.
+    Answer(fn() -> bool),
     Tick,
     /// The parameter receives a closed window. Holds the windows, and the tracer of their result type if they
     /// use `reduce`.
@@ -303,6 +304,10 @@ impl Method {
     /// Whether another object, and so an operator, can call it: it takes no answer, tick or window.
     pub(crate) fn is_callable(&self) -> bool {
         self.parameters.iter().all(|parameter| matches!(parameter.role, Role::Value(_)))
+    }
+
+    pub(crate) fn takes_list(&self) -> bool {
+        self.parameters.iter().any(|it| matches!(it.role, Role::Answer(has_list) if has_list()))
     }
 
     /// The name of the state that stores the windows, if this method handles closed windows.

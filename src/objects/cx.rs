@@ -66,6 +66,15 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
         self.effects.context.headers().is_some_and(Headers::is_queued)
     }
 
+    /// Whether the record [is queued](Self::is_queued), or the time at which the node took it differs from
+    /// now by more than `age`. It is false for a message or a timer.
+    #[must_use]
+    pub fn is_older_than(&self, age: Duration) -> bool {
+        let now_ms = self.now().timestamp().as_millisecond().unsigned_abs();
+        let taken_ms = self.effects.context.headers().and_then(Headers::time_ms);
+        self.is_queued() || taken_ms.is_some_and(|ms| Duration::from_millis(ms.abs_diff(now_ms)) > age)
+    }
+
     /// The user that a proxy has named for this HTTP request. It is `None` if there is none, and for any
     /// other record or message.
     #[must_use]

@@ -132,7 +132,9 @@ fn class_for_operator(served: &ServedClass) -> for_operator::Class {
     let kept =
         served.class.egresses.iter().filter(|egress| egress.is_kept()).filter_map(|egress| egress.topic());
     let other_topics = kept.map(str::to_owned).filter(|topic| !own_topics.contains(topic)).collect();
+    let list_continuations = served.class.methods.iter().filter(|method| method.takes_list());
     for_operator::Class {
+        list_continuations: list_continuations.map(|method| method.name.to_owned()).collect(),
         id,
         fields: served.fields.iter().map(field_for_operator).collect(),
         tables: served.class.tables.iter().map(|table| table.state.to_string()).collect(),
@@ -168,7 +170,7 @@ fn field_for_operator(field: &StoredField) -> for_operator::Field {
         name: field.declared.name.to_owned(),
         state: field.state.to_string(),
         typename: typename.to_owned(),
-        kind: if *shape == Shape::AnyNumber { Kind::Decimal } else { shape.kind() },
+        kind: shape.declared_kind(),
         default: field.default.as_ref().map(|default| BASE64_STANDARD.encode(default.bytes())),
         topic: topic_of(field),
         has_broker: field.declared.topic.as_ref().is_some_and(|(_, keys)| !keys["broker"].is_null()),

@@ -6,6 +6,7 @@
 use std::any::Any;
 use std::io::Write;
 
+pub(crate) use fogfun_core::value::BYTES_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::text::without_bom;
@@ -17,8 +18,6 @@ use serde_json::{Error, Value};
 use smol_str::SmolStr;
 
 use crate::shape::{Kind, Shape, ShapeTracer};
-
-pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 
 /// A field of any type, so that the code which loads and stores fields is compiled only once.
 #[diagnostic::on_unimplemented(

@@ -21,7 +21,7 @@ use smol_str::SmolStr;
 use crate::Result;
 use crate::class::Field;
 use crate::encoding::{Slot, json_value, pack};
-use crate::shape::Shape;
+use crate::shape::{Kind, Shape, ShapeTracer};
 
 /// The fields of an object. [`#[derive(State)]`](derive@crate::State) implements this.
 #[diagnostic::on_unimplemented(
@@ -185,6 +185,32 @@ pub(crate) fn announce_controls(context: &mut Context<'_>, fields: &[StoredField
 }
 
 impl StoredField {
+    /// `slot` has the field's default. The field still lacks that default, its egress and its setter.
+    pub(crate) fn new(declared: Field, slot: &dyn Slot, tracer: &mut ShapeTracer) -> Self {
+        let shape = slot.shape(tracer);
+        let mut json = Vec::new();
+        let is_none = slot.write(&mut json).is_ok() && json == b"null";
+        let is_none_absent = is_none && (shape.is_optional() || shape.kind() == Kind::Any);
+        Self {
+            state: SmolStr::new_static(declared.state),
+            is_json: shape.is_optional() && !is_none_absent || !is_scalar(shape.present()),
+            declared,
+            shape,
+            is_none_absent,
+            default: None,
+            egress: None,
+            setter: None,
+            on_set: None,
+        }
+    }
+
+    pub(crate) fn read_default(&mut self, slot: &dyn Slot) -> Result {
+        let mut json = Vec::new();
+        slot.write(&mut json)?;
+        self.default = self.stored_form(slot, &json)?;
+        Ok(())
+    }
+
     fn is_control(&self) -> bool {
         let mut entities = self.declared.entities.iter();
         entities.any(|keys| self.setter.is_some() || !keys["discovery"]["command_topic"].is_null())
@@ -247,4 +273,8 @@ impl StoredField {
         let is_no_number = matches!(json, b"NaN" | b"inf" | b"-inf");
         context.egress(egress, pack(if is_no_number { b"null" } else { json }))
     }
+}
+
+fn is_scalar(shape: &Shape) -> bool {
+    matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
 }

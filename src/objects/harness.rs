@@ -21,6 +21,7 @@ use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, OutgoingValue, REFUSAL
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AcceptAllDirectory, FIRST_UNIX_MS, MemoryState};
 use fogfun_core::function::{CallClock, InvocationNote, OperationOutcome, OperationResult};
+use fogfun_core::list::{LIST_TYPE, ListScan, Selection};
 use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::support::DataFeatures;
@@ -293,10 +294,32 @@ impl Harness {
         if *target.function_type() == REPLY_TYPE {
             return self.note_reply(&message.argument);
         }
+        if *target.function_type() == LIST_TYPE {
+            return self.answer_list(message);
+        }
         let failed =
             |error| FunctionError::caused_by(format!("{} {}", target.function_type(), target.id()), error);
         let effects = self.invoke(message).map_err(failed)?;
         self.apply(target, effects).map_err(failed)
+    }
+
+    fn answer_list(&mut self, message: &Message) -> Result {
+        let question = Question::from_value(&message.argument);
+        let selection = question.as_ref().and_then(Selection::from_question);
+        let (Some(asker), Some(question), Some(selection)) = (&message.caller, question, selection) else {
+            return Err("the message is not a question for a list".into());
+        };
+
+        let function_type = selection.function_type.clone();
+        let of_type =
+            self.states.iter().filter(|(address, _)| address.function_type().as_str() == function_type);
+        let objects = of_type.map(|(address, state)| (address.id(), state.first_entries(self.now_ms)));
+        let found = ListScan::evaluate(selection, self.application.zone_rules(), objects);
+
+        let argument = question.answer().with_result(found).to_value();
+        let caller = Some(message.target.clone());
+        self.messages.push_back(Message { target: asker.clone(), caller, argument, headers: None });
+        Ok(())
     }
 
     fn note_reply(&mut self, reply: &TypedValue) -> Result {

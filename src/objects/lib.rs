@@ -10,6 +10,7 @@
 //! | run objects | [`App`] |
 //! | send messages, set timers, ask and publish | [`Cx`] |
 //! | reach a topic, a web service or blocking work | [`Output`], [`Service`], [`Task`] |
+//! | list objects by their fields | [`Object::all`], [`Selection`] |
 //! | write to a database | [`Output::to`], [`Delivery`] |
 //! | test by topics | [`Harness`] |
 //!
@@ -76,7 +77,7 @@ pub use harness::{Effects, Harness, Sent};
 pub use history::History;
 pub use object::Object;
 pub use outputs::{FilledOutput, Output, Request, Service, Task};
-pub use questions::{Answer, Ask};
+pub use questions::{Answer, Ask, Found, Selection};
 pub use rejection::{refuse, reject};
 
 /// What a method or a task returns if it can fail.
@@ -91,7 +92,7 @@ pub mod prelude {
     };
 
     pub use crate::{Answer, App, Call, Cx, Harness, Object, Output, Reply, Result, Service, State, Task};
-    pub use crate::{History, function, refuse, reject};
+    pub use crate::{Found, History, function, refuse, reject};
 }
 
 /// What the code of the macros uses. It may change in any version.
@@ -105,4 +106,5 @@ pub mod generated {
     pub use crate::call::CallTarget;
     pub use crate::class::{Class, Compiled, Field, Input, InputKind, Method, Parameter, Role};
     pub use crate::encoding::{Slot, slot};
+    pub use crate::questions::answer_role;
 }

@@ -6,6 +6,7 @@ use crate::arguments::{Arguments, Called};
 use crate::class::Class;
 use crate::cx::Cx;
 use crate::fields::State;
+use crate::questions::Selection;
 
 /// A struct that is a stateful function. [`#[function]`](crate::function) implements this.
 #[diagnostic::on_unimplemented(
@@ -22,6 +23,34 @@ pub trait Object: State + Default + 'static {
 
     /// Addresses the object with this id, which exists as soon as it is called.
     fn of(id: impl AsRef<str>) -> Self::Ref;
+
+    /// Begins the question for a list of this type's objects. Each row has the `id` and these fields.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Member { name: String, cents: i64 }
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Debt { id: String, name: String, cents: i64 }
+    /// # #[function("club/member")]
+    /// # impl Member {
+    /// #[on_request]
+    /// fn debts(&self, cx: &mut Cx<Self>) -> Reply<Found<Debt>> {
+    ///     let owing = Member::all(&["name", "cents"]).filter("cents", ">", 0).order_by("-cents");
+    ///     cx.ask_and_reply(owing.limit(50), Duration::from_secs(5), cx.me().found())
+    /// }
+    ///
+    /// #[then]
+    /// fn found(&self, debts: Answer<Found<Debt>>) -> Answer<Found<Debt>> {
+    ///     debts
+    /// }
+    /// # }
+    /// ```
+    fn all<R>(columns: &[&str]) -> Selection<R> {
+        Selection::new::<Self>(&Self::NAME, columns)
+    }
 
     #[doc(hidden)]
     fn class() -> Class;

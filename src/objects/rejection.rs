@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 
 use fogfun_core::FunctionError;
+use fogfun_core::connector::replies::is_status_of_refusal;
 
 use crate::Result;
 
@@ -56,12 +57,14 @@ pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
 /// An object or an operator that waits gets the reason as a failure. Without a caller, it is dropped like any
 /// value that a method returns.
 ///
+/// The status 503 says that running the method again is harmless, so a repeat with the same key does that.
+///
 /// # Errors
 /// Always.
 pub fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T> {
-    if !(400..500).contains(&status) {
+    if !is_status_of_refusal(status) {
         return Err(FunctionError::terminal(format!(
-            "`refuse` takes a status from 400 to 499, not {status}"
+            "`refuse` takes a status from 400 to 499, or 503, not {status}"
         )));
     }
     Err(FunctionError::caused_by("", Rejection { reason: reason.into(), status: Some(status) })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fogfun_core::admin::ended;
 use fogfun_core::admin::objects::{END_TOKEN, FORGET_TOKEN};
+use fogfun_core::admin::questions::TASKS_STATE;
 use fogfun_core::function::steps::step_name;
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::{Context, TypeName};
@@ -17,8 +18,8 @@ use crate::egress::{Egress, ValueKind, placeholders_in};
 use crate::encoding::Slot;
 use crate::fields::{State, StoredField};
 use crate::outputs::Output;
-use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
-use crate::shape::{Kind, Shape, ShapeTracer, Structs};
+use crate::questions::QUESTIONS_STATE;
+use crate::shape::{Kind, ShapeTracer, Structs};
 
 pub(crate) struct ServedClass {
     /// The declared class. Its egresses include those of its published fields.
@@ -47,7 +48,7 @@ impl ServedClass {
         tracer: &mut ShapeTracer,
     ) -> Self {
         let is_continuation =
-            |method: &Method| method.parameters.iter().any(|it| matches!(it.role, Role::Answer));
+            |method: &Method| method.parameters.iter().any(|it| matches!(it.role, Role::Answer(_)));
         let has_endings =
             class.methods.iter().any(|it| it.is_last() || it.windows().is_some() || is_continuation(it));
         let mut served = Self { class, fields: Vec::new(), make, structs: Arc::default(), has_endings };
@@ -66,31 +67,13 @@ impl ServedClass {
     }
 
     fn add_field(&mut self, declared: Field, slot: &dyn Slot, tracer: &mut ShapeTracer) {
-        let shape = slot.shape(tracer);
+        let mut field = StoredField::new(declared, slot, tracer);
+        let Field { name, place, .. } = field.declared;
         if let Some(mistake) = tracer.take_mistake() {
-            self.add_mistake(declared.place, &format!("`{}` {mistake}", declared.name));
+            self.add_mistake(place, &format!("`{name}` {mistake}"));
         }
-        let mut json = Vec::new();
-        let written = slot.write(&mut json);
-        let is_none_absent = json == b"null" && (shape.is_optional() || shape.kind() == Kind::Any);
-        let is_json = shape.is_optional() && !is_none_absent || !is_scalar(shape.present());
-        let state = SmolStr::new_static(declared.state);
-        let mut field = StoredField {
-            declared,
-            state,
-            shape,
-            is_json,
-            is_none_absent,
-            default: None,
-            egress: None,
-            setter: None,
-            on_set: None,
-        };
-        match written.map_err(Into::into).and_then(|()| field.stored_form(slot, &json)) {
-            Ok(default) => field.default = default,
-            Err(error) => {
-                self.add_mistake(field.declared.place, &format!("the default cannot be stored: {error}"))
-            }
+        if let Err(error) = field.read_default(slot) {
+            self.add_mistake(place, &format!("the default cannot be stored: {error}"));
         }
         self.add_egress_of(&mut field);
         self.fields.push(field);
@@ -237,10 +220,6 @@ impl ServedClass {
     }
 }
 
-fn is_scalar(shape: &Shape) -> bool {
-    matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
-}
-
 fn prepare(method: &mut Method, tracer: &mut ShapeTracer) {
     let captures: Vec<&str> = method.topics().flat_map(placeholders_in).collect();
     for parameter in &mut method.parameters {
@@ -284,7 +263,7 @@ fn mistake_of(method: &Method) -> Option<String> {
             Role::Tick if !has_schedule || takes_records || method.is_request() => {
                 "takes a `Tick`, so `#[on_schedule(…)]` must be its only input".to_owned()
             }
-            Role::Answer | Role::Window(..) if !method.inputs.is_empty() => {
+            Role::Answer(_) | Role::Window(..) if !method.inputs.is_empty() => {
                 "takes an answer or a window, so it can have no other input".to_owned()
             }
             _ => continue,

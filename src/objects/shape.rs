@@ -96,6 +96,11 @@ impl Shape {
         matches!(self, Self::List(item) if **item == Self::Scalar(Kind::U8))
     }
 
+    /// Returns the kind by which the node reads a stored value of this type, or of that within its `Option`.
+    pub(crate) fn declared_kind(&self) -> Kind {
+        if *self.present() == Self::AnyNumber { Kind::Decimal } else { self.present().kind() }
+    }
+
     /// Returns the kind that Python has for this type, in which all integers are `Int`.
     pub(crate) fn kind(&self) -> Kind {
         match self {

@@ -570,6 +570,12 @@ fn each_session_that_ends_has_its_own_bill_whatever_fails() {
 }
 
 #[test]
+fn each_list_has_what_was_confirmed_before_it_whatever_fails() {
+    holds(1, Workload::Lists, seeds(20));
+    holds(3, Workload::Lists, seeds(12));
+}
+
+#[test]
 fn each_question_to_a_function_has_one_true_answer_whatever_fails() {
     holds(1, Workload::AskedFunctions, seeds(40));
     holds(3, Workload::AskedFunctions, seeds(12));

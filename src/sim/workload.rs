@@ -49,6 +49,7 @@ mod http;
 mod kafka;
 mod lamps;
 mod listener;
+mod lists;
 mod order;
 mod questions;
 mod readings;
@@ -106,10 +107,12 @@ pub enum Workload {
     AskedFunctions,
     /// Sessions that end with open questions and windows.
     Sessions,
+    /// Objects that ask for the list of their class.
+    Lists,
 }
 
 impl Workload {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -132,6 +135,7 @@ impl Workload {
         Self::SlowPeers,
         Self::AskedFunctions,
         Self::Sessions,
+        Self::Lists,
     ];
 
     pub fn name(self) -> &'static str {
@@ -158,6 +162,7 @@ impl Workload {
             Self::SlowPeers => "slow-peers",
             Self::AskedFunctions => "asked-functions",
             Self::Sessions => "sessions",
+            Self::Lists => "lists",
         }
     }
 
@@ -171,7 +176,7 @@ impl Workload {
             Self::Counting => 150,
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
-            Self::SlowPeers | Self::AskedFunctions | Self::Sessions => 40,
+            Self::SlowPeers | Self::AskedFunctions | Self::Sessions | Self::Lists => 40,
             Self::Growth | Self::Damage => 100,
             Self::Order | Self::Database => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
@@ -283,6 +288,7 @@ impl SimulationCase {
             Workload::Questions => questions::of_service(self, recorder),
             Workload::AskedFunctions => questions::of_function(self, recorder),
             Workload::Sessions => sessions::run(self, recorder),
+            Workload::Lists => lists::run(self, recorder),
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
             Workload::Bursts => bursts::run(self, recorder),

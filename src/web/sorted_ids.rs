@@ -1,10 +1,13 @@
 //! Collects the top rows of the page's sorted table of ids, which the node lists only in hash order.
 
 use std::cmp::Ordering;
+use std::mem::discriminant;
 
-use fogfun_advice::table::{cell_of, compare};
-use fogfun_core::admin::objects::Declarations;
+use fogfun_advice::table::cell_of;
+use fogfun_core::admin::objects::{Declarations, Kind};
 use fogfun_core::admin::{IdEntry, IdState, StateFilter};
+use fogfun_core::jiff::tz::TimeZone;
+use fogfun_core::list::SortKey;
 
 /// The request for a sorted list of ids.
 pub struct SortedIdsQuery {
@@ -32,18 +35,9 @@ pub struct SortedIds<'a> {
 }
 
 struct Row {
-    /// Empty if the id has no value for the sorted state.
-    text: String,
-    section: Section,
+    value: SortKey,
+    id: SortKey,
     entry: IdEntry,
-}
-
-/// The parts of a table that is sorted by a state. They keep this order in both directions.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Section {
-    Number,
-    Text,
-    NoValue,
 }
 
 impl<'a> SortedIds<'a> {
@@ -66,40 +60,40 @@ impl<'a> SortedIds<'a> {
     }
 
     fn row_of(&self, entry: IdEntry) -> Row {
-        let Some(name) = &self.query.state else {
-            return Row { text: entry.id.clone(), section: Section::Text, entry };
+        let id = SortKey::from_text(&entry.id);
+        let value = match &self.query.state {
+            Some(name) => self.value_of(&entry, name).unwrap_or(SortKey::None),
+            None => id.clone(),
         };
-        let text = self.text_of(&entry, name).unwrap_or_default();
-        let section = match text.parse::<f64>() {
-            Ok(number) if !number.is_nan() => Section::Number,
-            _ if text.is_empty() => Section::NoValue,
-            _ => Section::Text,
-        };
-        Row { text, section, entry }
+        Row { value, id, entry }
     }
 
-    /// Returns `None` if the id lacks the state, or its value is `None`.
-    fn text_of(&self, entry: &IdEntry, name: &str) -> Option<String> {
+    /// Returns `None` if the id lacks the state.
+    fn value_of(&self, entry: &IdEntry, name: &str) -> Option<SortKey> {
+        let field = self.declared.objects.get(&entry.function_type).and_then(|class| class.field(name));
         let cell = match entry.states.iter().find(|state| state.name == name) {
-            Some(IdState { entries: Some(count), .. }) => return Some(count.to_string()),
+            Some(IdState { entries: Some(count), .. }) => {
+                return Some(SortKey::from_text(&count.to_string()));
+            }
             Some(state) => cell_of(&state.value),
-            None => cell_of(&self.declared.objects.get(&entry.function_type)?.field(name)?.default_value()?),
+            None => cell_of(&field?.default_value()?),
         };
-        match serde_json::from_str::<Option<String>>(&cell.text) {
-            // A `Decimal` is a string in JSON.
-            Ok(unquoted) if cell.is_json => unquoted,
-            _ => Some(cell.text),
-        }
+
+        // A value that is cut, or has an old type, is ordered as the text that the table shows.
+        let kind = field.map_or(&Kind::Any, |field| &field.kind);
+        SortKey::new(kind, &cell.to_json(), &TimeZone::UTC).or_else(|| Some(SortKey::from_text(&cell.text)))
     }
 
     /// An id that equals the searched text comes first.
     fn order(&self, one: &Row, other: &Row) -> Ordering {
         let is_exact =
             |row: &Row| self.query.text().is_some_and(|text| text.eq_ignore_ascii_case(&row.entry.id));
-        let ascending = compare(&one.text, &other.text);
-        let by_text = if self.query.is_descending { ascending.reverse() } else { ascending };
-        let by_value = one.section.cmp(&other.section).then(by_text);
-        let by_id = || compare(&one.entry.id, &other.entry.id);
+        let ascending = one.value.cmp(&other.value);
+
+        // Numbers precede texts, and texts precede missing values, in both directions.
+        let is_reversed = self.query.is_descending && discriminant(&one.value) == discriminant(&other.value);
+        let by_value = if is_reversed { ascending.reverse() } else { ascending };
+        let by_id = || one.id.cmp(&other.id);
         let by_key = || one.entry.key.cmp(&other.entry.key);
         is_exact(other).cmp(&is_exact(one)).then(by_value).then_with(by_id).then_with(by_key)
     }

@@ -42,6 +42,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         } else if self.instances.at(index).mailbox.is_repeat_forbidden() {
             self.refuse_repeat(now, index)
         } else {
+            self.join_undeclared_steps(now, index, function);
             let room = self.room_for_effects();
             let (context, remote, _) = &mut self.context(now, index);
             remote.call(context, room)

@@ -89,6 +89,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 ChannelItem::IdPage(page) => {
                     self.handle_connector_input(now, page.0, ConnectorInput::Ids(page.1))
                 }
+                ChannelItem::Scan(scan) => self.receive_scan(now, *scan),
                 ChannelItem::CatchUp(item) => {
                     if let Some(catch_up) = self.lifecycle.catch_up_mut() {
                         catch_up.receive(now, from, *item);

@@ -109,10 +109,6 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 }
 
-fn reply_key(client: &str) -> Key<'_> {
-    Key::Seen { id: client, scope: b"reply" }
-}
-
 /// How long the reply to a request with an idempotency key is stored.
 const REPLY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 /// A list of message ids above this size counts towards its epoch only by its growth. Chosen: hundreds of

@@ -12,6 +12,8 @@ pub(super) enum InvocationOutcome {
     Remote(RemoteIndex),
     /// A helper invokes the function.
     Helper(FunctionIndex),
+    /// The message asks for a list of objects, which the worker itself answers.
+    List,
     Failed(FunctionError),
     Poisoned,
     /// The message is a timer that was cancelled while it waited.

@@ -12,6 +12,7 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::connector::DeadLetterReason;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use fogfun_core::function::{FunctionError, StatefulFunction, panicked, rejection, too_many_effects};
+use fogfun_core::list::LIST_TYPE;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerCancellationTag};
@@ -76,6 +77,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             },
             InvocationOutcome::Remote(function) => self.run_remote(now, index, function, effects),
             InvocationOutcome::Helper(function) => self.run_in_helper(now, index, function, effects),
+            InvocationOutcome::List => self.queue_list(now, index),
             InvocationOutcome::Failed(error) => self.fail(now, index, &error),
             InvocationOutcome::Poisoned => {
                 let failure = Failure::new(POISON_REASON);
@@ -145,6 +147,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             ResolvedFunction::Remote(first) => {
                 return InvocationOutcome::Remote(remote.at_process(first, *group));
             }
+            ResolvedFunction::Nowhere if *function_type == LIST_TYPE => return InvocationOutcome::List,
             ResolvedFunction::Nowhere => return InvocationOutcome::Unbound,
         };
 

@@ -11,6 +11,7 @@ use fogfun_core::connector::io::{
     ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, SocketRequest, TimerHold,
 };
 use fogfun_core::connector::shared_session::SessionUpdate;
+use fogfun_core::list::ListScan;
 use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;
@@ -258,6 +259,8 @@ pub enum ChannelItem {
     IdQuery(Box<(ConnectorIndex, IdQuery)>),
     /// Answers `IdQuery`; needs no credit.
     IdPage(Box<(ConnectorIndex, IdPage)>),
+    /// The scan for a list of objects, which the receiver continues; needs no credit.
+    Scan(Box<TravellingScan>),
     /// A query or report about a move to Flink; needs no credit.
     Move(Box<FlinkMoveItem>),
     /// Coordinates the release of overdue timers after a downtime; needs no credit.
@@ -266,6 +269,26 @@ pub enum ChannelItem {
     Migration(Box<MigrationItem>),
     /// Tells which work must wait for a slow peer; needs no credit.
     Outrun(Box<OutrunNews>),
+}
+
+/// The scan for a list of objects, on its way through all workers.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TravellingScan {
+    /// The worker that has the question.
+    pub origin: WorkerIndex,
+    pub progress: ScanProgress,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ScanProgress {
+    /// `after` is the cursor within the states of the worker that has the scan.
+    Reading {
+        scan: Box<ListScan>,
+        after: Vec<u8>,
+    },
+    /// The class is being renamed, so the scan must begin again later.
+    Renaming,
+    Failed(String),
 }
 
 /// What a worker tells all others about an egress whose results outrun its peer.

@@ -496,6 +496,10 @@ impl RemoteCalls {
         }
     }
 
+    pub(super) fn specs(&self, function: RemoteIndex) -> &StateSpecs {
+        &self.types[function.0].specs
+    }
+
     /// Forgets the declared states and the method statistics of all functions, because their code has
     /// changed.
     pub(super) fn outdate_specs(&mut self) {

@@ -29,6 +29,7 @@ mod kafka;
 mod kinds;
 mod linked;
 mod listener;
+mod lists;
 mod lookups;
 mod memory;
 mod method_repeats;

@@ -26,6 +26,7 @@ fn main() -> std::process::ExitCode {
         Ok("plant") => App::new("plant").with::<Machine>(),
         Ok("cart") => App::new("home").with::<Cart>().with::<Price>(),
         Ok("till") => App::new("shop").port(port()).with::<Till>(),
+        Ok("club") => App::new("club").port(port()).with::<Member>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         Ok("none") => return fogfun::run(Module::new()),
@@ -522,5 +523,43 @@ impl Machine {
         }
         self.recent.pop_front()?;
         self.recent.push(sample)
+    }
+}
+
+/// The counterpart of the class in benches/python/lists.py.
+#[derive(Default, State)]
+struct Member {
+    name: String,
+    cents: i64,
+    visits: u32,
+    active: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Debt {
+    id: String,
+    name: String,
+    cents: i64,
+}
+
+#[function("club/member")]
+impl Member {
+    #[on("member/{id}", qos = 1)]
+    fn charged(&mut self, cx: &mut Cx<Self>, cents: i64) {
+        self.name = format!("Member {}", cx.id());
+        self.cents = cents;
+        self.visits += 1;
+        self.active = true;
+    }
+
+    #[on_request]
+    fn debts(&self, cx: &mut Cx<Self>) -> Reply<Found<Debt>> {
+        let owing = Self::all(&["name", "cents"]).filter("active", "==", true).filter("cents", ">", 0);
+        cx.ask_and_reply(owing.order_by("-cents").limit(50), HOUR, cx.me().found())
+    }
+
+    #[then]
+    fn found(&self, debts: Answer<Found<Debt>>) -> Answer<Found<Debt>> {
+        debts
     }
 }

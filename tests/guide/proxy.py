@@ -66,8 +66,9 @@ def main() -> None:
         until("nginx asks for a login", lambda: curl("show").endswith(" 401"))
         change = ["-H", "origin: https://localhost", "-H", "idempotency-key: 1", "--json", '{"add": 5}']
         replies = [curl("change", "-u", f"{user}:secret", *change) for user in ("ada", "ada", "bob")]
-        assert replies == ['{"stock": 5} 200', '{"stock": 5} 200', '{"status":"repeated"}\n 202'], replies
-        claim("a repeat through the proxy gets its reply, and another user does not")
+        assert replies[:2] == ['{"stock": 5} 200', '{"stock": 5} 200'], replies
+        assert replies[2].startswith("another user has used") and replies[2].endswith(" 422"), replies
+        claim("a repeat through the proxy gets its reply, and another user with that key is refused")
 
         as_bob = ["-u", "ada:secret", "-H", "fogfun-property-user: bob"]
         assert curl("show", *as_bob) == "ada sees 5 200", curl("show", *as_bob)

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use fogfun_core::limits::MODULE_TEXT_BYTES_MAX;
 use fogfun_disk::files::PathError;
+use fogfun_disk::files::read_generated;
 use fogfun_host::programs::interpreter;
 use fogfun_host::programs::shim::{ProgramExit, SHIM_COMMAND};
 use fogfun_process::spawn_thread;
@@ -98,7 +99,7 @@ fn import(
 /// start.
 pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     let path = data.join(KEPT_NAME);
-    let whole = std::fs::read_to_string(&path).map_err(PathError::at(&path))?;
+    let whole = read_generated(&path).map_err(PathError::at(&path))?;
     Ok(whole.split(OBJECTS_MARK).next().unwrap_or_default().to_owned())
 }
 

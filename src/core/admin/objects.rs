@@ -239,6 +239,9 @@ pub struct Class {
     pub other_topics: Vec<String>,
     /// The methods that an operator can call; `None` if an earlier version has written the declarations.
     pub methods: Option<Vec<Method>>,
+    /// The continuations that take a list of objects, which Flink cannot give.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub list_continuations: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, Debug, Default, Clone)]

@@ -9,6 +9,7 @@ use crate::value::request::{HttpRequest, REQUEST_TYPENAME};
 
 pub const STATE: &str = "_questions";
 pub const STATE_TYPENAME: &str = "fogfun.types/questions";
+pub const TASKS_STATE: &str = "_tasks";
 pub const TASKS_TYPENAME: &str = "fogfun.types/tasks";
 /// The type name of the request with which a task is started as an async operation.
 pub const TASK_TYPENAME: &str = "fogfun.types/task";

@@ -69,6 +69,8 @@ pub struct DeduplicationKey {
     pub id: Vec<u8>,
     /// Tells a repeat from another record with the same id.
     pub payload_hash: u64,
+    /// The hash with which an earlier version has remembered the same record, if that differs.
+    pub former_payload_hash: Option<u64>,
     /// Covers only what the method takes from the payload, if that is known.
     pub arguments_hash: Option<u64>,
     /// How many recent message ids the scope remembers at least.
@@ -127,6 +129,7 @@ impl<'a, F: RecordFields> IdReader<'a, F> {
             scope,
             id: id.as_bytes().to_vec(),
             payload_hash,
+            former_payload_hash: None,
             arguments_hash,
             remembered: source.remembered,
         })

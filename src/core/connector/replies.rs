@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::state::key::Key;
 use crate::value::key_group::KeyGroup;
 use crate::value::{TypeName, TypedValue};
 
@@ -16,6 +17,10 @@ pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
 pub const REFUSAL_TYPENAME: &str = "fogfun.types/request-refused";
 /// The status of a refusal that names none.
 pub const REFUSED: u16 = 422;
+/// The status of a refusal which says that running the method again is harmless.
+pub const UNAVAILABLE: u16 = 503;
+/// The value of a failure that a method has returned, and that therefore has no dead letter.
+pub const FINAL_FAILURE: &[u8] = b"final";
 
 /// The id of a client whose reply is stored begins with this letter. That of any other begins with a digit
 /// of a hexadecimal number.
@@ -25,6 +30,11 @@ const KEYED: char = 'k';
 /// one worker has the key, the call and the reply.
 pub fn keyed_client(request_hash: u128, group: KeyGroup) -> String {
     id_in_group(format!("{KEYED}{request_hash:032x}-"), group)
+}
+
+/// The key under which the reply for a client with an idempotency key is stored.
+pub fn reply_key(client: &str) -> Key<'_> {
+    Key::Seen { id: client, scope: b"reply" }
 }
 
 pub fn is_keyed_client(id: &str) -> bool {
@@ -51,11 +61,20 @@ pub fn refusal(status: u16, reason: &str) -> TypedValue {
     TypedValue::new(REFUSAL_TYPENAME, [&head, reason.as_bytes()].concat())
 }
 
+pub fn is_status_of_refusal(status: u16) -> bool {
+    (400..500).contains(&status) || status == UNAVAILABLE
+}
+
+/// Whether a stored reply lets a repeat of its request run the method again.
+pub fn invites_repeat(reply: &TypedValue) -> bool {
+    reply.typename == REFUSAL_TYPENAME && read_refusal(reply.bytes()).0 == UNAVAILABLE
+}
+
 /// Returns the status and the reason of a refusal.
 pub fn read_refusal(bytes: &[u8]) -> (u16, Cow<'_, str>) {
     let with_status = || {
         let (digits, reason) = bytes.strip_prefix(&[0xFF])?.split_at_checked(3)?;
-        let status = str::from_utf8(digits).ok()?.parse().ok().filter(|it| (400..500).contains(it))?;
+        let status = str::from_utf8(digits).ok()?.parse().ok().filter(|it| is_status_of_refusal(*it))?;
         Some((status, reason))
     };
     let (status, reason) = with_status().unwrap_or((REFUSED, bytes));
@@ -71,7 +90,8 @@ mod tests {
         assert_eq!(refusal(422, "404 no").bytes(), b"404 no");
         assert_eq!(read_refusal(b"404 no"), (422, "404 no".into()));
         assert_eq!(read_refusal(refusal(404, "no").bytes()), (404, "no".into()));
-        assert_eq!(read_refusal(b"\xff503 no").0, 422);
+        assert_eq!(read_refusal(b"\xff502 no").0, 422);
+        assert!(invites_repeat(&refusal(503, "later")) && !invites_repeat(&refusal(429, "later")));
     }
 
     #[test]

@@ -322,6 +322,15 @@ impl MemoryState {
         self.0.values().all(BTreeMap::is_empty)
     }
 
+    /// The name and the first entry of each state that has not expired by `now_ms`.
+    pub fn first_entries(&self, now_ms: u64) -> Vec<(SmolStr, StateValue)> {
+        let first_entry = |(name, entries): (&SmolStr, &BTreeMap<Payload, StateValue>)| {
+            let first = entries.values().find(|value| !value.is_expired(now_ms))?;
+            Some((name.clone(), first.clone()))
+        };
+        self.0.iter().filter_map(first_entry).collect()
+    }
+
     /// Deletes the states that a call's removal of its object deletes on a node.
     pub fn apply_removal(&mut self, effects: &Effects) {
         self.0.retain(|name, _| !effects.delayed.iter().any(|effect| effect.clears(name)));

@@ -18,7 +18,9 @@ use std::time::Duration;
 use smol_str::SmolStr;
 
 use super::value::clipped;
+use crate::admin::windows;
 use crate::function::Expiration;
+use crate::function::steps::{is_step_name, step_name};
 use crate::limits::{STATE_NAME_BYTES_MAX, STATES_PER_FUNCTION_TYPE_MAX};
 use crate::value::protobuf::{Reader, WireError};
 
@@ -29,6 +31,8 @@ pub struct StateSpecs {
     /// The states that requests leave out, so that the function declares them again.
     outdated: BTreeSet<SmolStr>,
     version: u64,
+    /// The current states of windows whose step is not declared, each with the name of that step's state.
+    undeclared_steps: Vec<(SmolStr, SmolStr)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,13 +76,27 @@ impl StateSpecs {
         self.outdated.retain(|name| !new.contains_key(name));
         self.by_name.extend(new);
         self.version += u64::from(count > 0);
+        self.undeclared_steps = self.find_undeclared_steps();
         Ok(count)
+    }
+
+    fn find_undeclared_steps(&self) -> Vec<(SmolStr, SmolStr)> {
+        let of_windows = || self.current().filter(|spec| spec.typename == windows::STATE_TYPENAME);
+        let with_steps = of_windows().filter_map(|spec| Some((spec.name.clone(), step_name(&spec.name)?)));
+        with_steps
+            .filter(|(name, step)| !is_step_name(name) && of_windows().all(|it| it.name != *step))
+            .collect()
+    }
+
+    pub fn undeclared_steps(&self) -> &[(SmolStr, SmolStr)] {
+        &self.undeclared_steps
     }
 
     /// Omits all known states from the next requests, so that the function declares them again.
     pub fn outdate(&mut self) {
         self.outdated = self.by_name.keys().cloned().collect();
         self.version += 1;
+        self.undeclared_steps.clear();
     }
 
     /// The states that a request lists.

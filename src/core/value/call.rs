@@ -10,8 +10,8 @@ pub fn call_text(bytes: &[u8]) -> Option<String> {
     text_of_built_in(&call).or_else(|| text_of_call(&call))
 }
 
-/// Describes an operator's request to an object. The arguments of a `check` request are not shown, because
-/// they contain other objects' values.
+/// Describes an operator's request to an object, or the question for a list. The arguments of a `check`
+/// request are not shown, because they contain other objects' values.
 fn text_of_built_in(call: &Value) -> Option<String> {
     let argument = |name: &str| call["kwargs"][name].as_str();
     Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {
@@ -21,6 +21,7 @@ fn text_of_built_in(call: &Value) -> Option<String> {
         "refresh" => "publish fields again".to_owned(),
         "announce" => "announce entities".to_owned(),
         "remove" => "remove the object".to_owned(),
+        "list" => argument("text")?.to_owned(),
         "call" => {
             let arguments = call["kwargs"]["arguments"].as_object()?.iter();
             let texts = arguments.map(|(name, text)| Some(format!("{name}={}", text.as_str()?)));

@@ -32,7 +32,7 @@ pub struct Message {
 /// in order). Over HTTP a header `fogfun-property-p` is `property.p`, and so is a field `p` of the query
 /// string beside a body that is not a form. Only these other HTTP headers are passed on:
 /// `header.idempotency-key`, `header.traceparent`, `header.tracestate`, `header.x-request-id`. A message for
-/// a function in a `program` also has `time`: when the node accepted the record, in Unix milliseconds. The
+/// an object or a `program` also has `time`: when the node accepted the record, in Unix milliseconds. The
 /// tick of a schedule has `schedule`, with the schedule's name. A Kafka record has `partition`, `offset` and,
 /// if Kafka has a time for it, `timestamp` in Unix milliseconds. Its header `p` is `property.p`, with the
 /// bytes unchanged. A [queued](Self::is_queued) record has `queued`. If the ingress routes the record to a
@@ -91,7 +91,8 @@ impl Headers {
     }
 
     /// When the node accepted the record, in Unix milliseconds.
-    pub(crate) fn time_ms(&self) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn time_ms(&self) -> Option<u64> {
         self.text(TIME)?.parse().ok()
     }
 

@@ -30,6 +30,8 @@ mod builtin;
 #[doc(hidden)]
 pub mod call;
 #[doc(hidden)]
+pub mod canonical_json;
+#[doc(hidden)]
 pub mod credentials;
 mod custom;
 #[doc(hidden)]
@@ -65,3 +67,7 @@ pub use builtin::Builtin;
 pub use custom::{Cbor, CborType, Json, JsonType};
 pub use request::{HttpRequest, InvalidRequest};
 pub use typed::{TypedValue, UnknownFields, Value, ValueError};
+
+/// The type of bytes that have no encoding, as Python's `bytes` are stored and passed.
+#[doc(hidden)]
+pub const BYTES_TYPENAME: &str = "fogfun.types/bytes";

@@ -128,6 +128,11 @@ impl Question {
         json_value(QUESTION_TYPENAME, self)
     }
 
+    /// The JSON of the method call, in a question to an object or for a list.
+    pub fn call(&self) -> Option<&RawValue> {
+        self.call.as_deref()
+    }
+
     /// Describes the question for the operator: its method call, or its HTTP request without the secrets. The
     /// text may be empty.
     pub fn text(&self) -> String {
@@ -204,6 +209,15 @@ impl RawAnswer {
     #[must_use]
     pub fn unknown(self, reason: &str) -> Self {
         Self { failure: Some(beginning(reason, FAILURE_BYTES_MAX)), ..self }
+    }
+
+    /// Adds the JSON of a result, or rejects the question with an error.
+    #[must_use]
+    pub fn with_result(self, result: Result<Box<RawValue>, impl ToString>) -> Self {
+        match result {
+            Ok(json) => Self { value: Some(json), ..self },
+            Err(error) => self.rejected(&error.to_string()),
+        }
     }
 
     /// Adds a web service's response. A body above the size limit is left out, and the answer becomes a

@@ -9,6 +9,7 @@
 use fogfun_core::admin::reasons::NAMESPACE_NOT_IN_FLINK;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::limits::DELAY_MS_MAX;
+use fogfun_core::list::LIST_TYPE;
 use fogfun_core::remote::server::ResponseBuilder;
 use fogfun_core::state::key::address_of;
 use fogfun_core::state::value::{StateValue, decode_delayed, decode_unsent};
@@ -131,7 +132,7 @@ fn number_in(state: &StateValue) -> Option<u64> {
 }
 
 pub(super) fn is_bound(functions: &dyn ServedFunctions, function_type: &TypeName) -> bool {
-    *function_type != REPLY_TYPE && functions.binds_function(function_type)
+    ![REPLY_TYPE, LIST_TYPE].contains(function_type) && functions.binds_function(function_type)
 }
 
 pub(super) const RECEPTION: TypeName = TypeName::from_static("fogfun/reception");

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use fogfun_core::admin::SuspectedRename;
 use fogfun_core::admin::objects::Declarations;
-use fogfun_disk::files::{lock_for_replacing, replace_file, sync_directory};
+use fogfun_disk::files::{lock_for_replacing, read_generated, replace_file, sync_directory};
 use fogfun_module::CodeEdits;
 use fogfun_objects::edits::{self, Comparison};
 use fogfun_process::inbox::Inbox;
@@ -88,7 +88,7 @@ impl EditWatch {
 
     pub(crate) async fn withdrawn_types(&self) -> BTreeMap<String, String> {
         let path = self.data.lock().await.join(Declarations::FILE_NAME);
-        unblock(move || edits::withdrawn_types(&std::fs::read_to_string(&path).unwrap_or_default())).await
+        unblock(move || edits::withdrawn_types(&read_generated(&path).unwrap_or_default())).await
     }
 
     pub(crate) fn tell_workers(&self) {
@@ -106,14 +106,14 @@ impl EditWatch {
 }
 
 fn compare(file: &Path, data: &Path, at_start: &CodeEdits) -> io::Result<Comparison> {
-    let mut now = std::fs::read_to_string(file)?;
+    let mut now = read_generated(file)?;
     let _replaced_at_next_start = std::fs::remove_file(file);
     if let Some(of_rust) = &at_start.declarations_of_rust {
         now = edits::joined(&now, of_rust);
     }
 
     let _lock = lock_for_replacing(&data.join(Declarations::FILE_NAME))?;
-    let before = std::fs::read_to_string(data.join(Declarations::FILE_NAME))?;
+    let before = read_generated(&data.join(Declarations::FILE_NAME))?;
     let comparison = edits::compare(&before, &now, &at_start.renames)?;
     if comparison.to_keep != before {
         for warning in comparison.warnings.iter().filter(|it| !comparison.superseded.contains(it)) {
@@ -127,7 +127,7 @@ fn compare(file: &Path, data: &Path, at_start: &CodeEdits) -> io::Result<Compari
 /// Notes in the kept declarations that only the classes of `suspects` still wait.
 fn confirm(data: &Path, suspects: &[SuspectedRename]) {
     let _lock = lock_for_replacing(&data.join(Declarations::FILE_NAME));
-    if let Ok(before) = std::fs::read_to_string(data.join(Declarations::FILE_NAME))
+    if let Ok(before) = read_generated(&data.join(Declarations::FILE_NAME))
         && let Ok(now) = edits::confirmed(&before, suspects)
         && now != before
     {

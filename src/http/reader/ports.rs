@@ -22,6 +22,7 @@ pub(super) fn read_ingress(spec: &Yaml, errors: &mut ErrorCollector) -> Option<D
     let listen = listen(&mut fields, LOOPBACK, errors);
     let path = fields.optional("path").and_then(|node| path(node, errors));
     let targets = fields.optional("targets").map(|node| targets(node, errors));
+    let raw_methods = fields.optional("rawMethods").map(|node| function_methods(node, errors));
     let function_methods = fields.optional("methods").map(|node| function_methods(node, errors));
     let origins = fields.optional("origins").map(|node| origins(node, errors));
     let allows_get = fields.optional("allowGet").and_then(|node| fields::boolean(node, errors));
@@ -35,6 +36,7 @@ pub(super) fn read_ingress(spec: &Yaml, errors: &mut ErrorCollector) -> Option<D
         path: path.unwrap_or_default(),
         targets: targets.map_or(AllowedTargets::Every, AllowedTargets::Listed),
         function_methods: function_methods.unwrap_or_default(),
+        raw_methods: raw_methods.unwrap_or_default(),
         origins: origins.unwrap_or_default(),
         allows_get: allows_get.unwrap_or(false),
         payload_bytes_max,
@@ -57,6 +59,7 @@ pub(super) fn read_playground_ingress(
         path: String::new(),
         targets: AllowedTargets::Every,
         function_methods: Vec::new(),
+        raw_methods: Vec::new(),
         origins: Vec::new(),
         allows_get: true,
         payload_bytes_max: None,

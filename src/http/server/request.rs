@@ -19,7 +19,7 @@ use fogfun_core::connector::format::{PayloadFormat, PayloadReader};
 use fogfun_core::limits::MESSAGE_ID_BYTES_MAX;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::percent::percent_decoded;
-use fogfun_core::value::{Address, TypeName};
+use fogfun_core::value::{Address, BYTES_TYPENAME, TypeName};
 use fogfun_core::value::{TypedValue, Value};
 use hyper::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, ORIGIN, TRANSFER_ENCODING, USER_AGENT,
@@ -107,7 +107,11 @@ pub fn read(
     }
 
     check_method(ingress, method, headers)?;
-    let body = body_type(method, url.query, headers)?;
+    let body = if function_method.is_some_and(|name| ingress.is_raw(target.function_type(), name)) {
+        BodyType::Bytes(BYTES_TYPENAME.to_owned())
+    } else {
+        body_type(method, url.query, headers)?
+    };
     let properties = match body {
         BodyType::Form { .. } => "",
         BodyType::Text | BodyType::Json(_) | BodyType::Bytes(_) => url.query.unwrap_or_default(),

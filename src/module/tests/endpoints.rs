@@ -313,6 +313,7 @@ spec: {id: example/all, port: 8091}
                 ServedTypes::Namespace("other".into()),
             ]),
             function_methods: Vec::new(),
+            raw_methods: Vec::new(),
             origins: vec!["https://panel.example".into(), "http://panel.local:3000".into()],
             allows_get: true,
             payload_bytes_max: Some(1000),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::ended::{self, Ended, MarkerPlace, Role, TimerLetter, time_of};
+use fogfun_core::admin::questions::TASKS_STATE;
 use fogfun_core::admin::questions::{TOKEN_PREFIX, has_name};
 use fogfun_core::function::WINDOWS_TYPENAME;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, StateAccess, StateValue};
@@ -21,7 +22,7 @@ use super::{
 use crate::Result;
 use crate::call::StoredCall;
 use crate::egress::Egress;
-use crate::questions::{QUESTIONS_STATE, TASKS_STATE, is_timeout};
+use crate::questions::{QUESTIONS_STATE, is_timeout};
 use crate::served_class::ServedClass;
 
 /// Whether the running call is on the id's present object.

@@ -12,10 +12,10 @@ use fogfun_core::{Context, FunctionError, TypedValue};
 use serde::Serialize;
 use serde_json::json;
 
-use super::carried;
 use super::open_questions::{OpenQuestions, ReplyTo, StoredQuestion, TIMED_OUT};
 use super::tasks::{self, TaskCall};
 use super::types::{Part, PartKind};
+use super::{carried, lists};
 use crate::Result;
 use crate::call::StoredCall;
 use crate::egress::Egresses;
@@ -189,6 +189,10 @@ fn send(
             let question = serde_json::to_vec(&QuestionToObject { ticket, call: &message.call })?;
             context.send(message.to, json_value(QUESTION_TYPENAME, &question))?;
             Ok(text)
+        }
+        PartKind::List(selection) => {
+            lists::send(context, &selection, ticket)?;
+            Ok(selection.to_string())
         }
         PartKind::Outside { asked: QuestionTarget::Service(destination), body, placeholders } => {
             let egress = egresses.find(&destination)?;

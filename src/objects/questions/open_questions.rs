@@ -13,7 +13,7 @@ use std::ops::Range;
 use fogfun_core::admin::carried::short_ticket;
 use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
-use fogfun_core::connector::replies::{FAILURE_TYPENAME, REPLY_TYPE, refusal};
+use fogfun_core::connector::replies::{FAILURE_TYPENAME, FINAL_FAILURE, REPLY_TYPE, refusal};
 use fogfun_core::function::owner::Owner;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
@@ -255,7 +255,7 @@ impl ReplyTo {
             );
         }
         let value = if self.is_client() {
-            json_value(FAILURE_TYPENAME, b"")
+            json_value(FAILURE_TYPENAME, FINAL_FAILURE)
         } else {
             RawAnswer { rejected: is_rejected, ..self.answer().unknown(reason) }.to_value()
         };

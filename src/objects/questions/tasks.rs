@@ -9,7 +9,7 @@
 //! - A task that is still queued is removed at its timeout. So no task starts after its timeout, and the
 //!   unanswered questions bound the list.
 
-use fogfun_core::admin::questions::{TASK_TYPENAME, TASKS_TYPENAME};
+use fogfun_core::admin::questions::{TASK_TYPENAME, TASKS_STATE, TASKS_TYPENAME};
 use fogfun_core::{Context, FunctionError, TypeName};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -18,7 +18,6 @@ use smol_str::SmolStr;
 use crate::Result;
 use crate::encoding::json_value;
 
-pub(crate) const TASKS_STATE: &str = "_tasks";
 const STATE: SmolStr = SmolStr::new_static(TASKS_STATE);
 
 #[derive(Serialize, Deserialize)]

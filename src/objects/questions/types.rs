@@ -1,5 +1,6 @@
 //! What an object can ask, and the type in which its `#[then]` method takes the answers.
 
+use fogfun_core::list::Selection;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Context, Failed, FunctionError};
 use serde::de::DeserializeOwned;
@@ -8,19 +9,24 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 use crate::call::{Call, CallMessage};
+use crate::class::Role;
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
 use crate::garbled_keys::MarkedJson;
 use crate::lenient::{JsonNormaliser, list_at};
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
-use crate::shape::{Kind, ShapeTracer};
+use crate::shape::{Kind, Shape, ShapeTracer};
+
+/// How the shape of a [`Found`](crate::Found) begins, whose name for serde no other struct can have.
+const FOUND_SHAPE: &str = "fogfun::Found#";
 
 const NO_NUMBER: &str = "the result has NaN, infinity or no value in place of a number";
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
 pub type Answer<T> = std::result::Result<T, Failed>;
 
-/// What [`Cx::ask`](crate::Cx::ask) takes: a [`Call`] or a [`Request`], two or three of them as a tuple, or
-/// any number of one type in a `Vec`. A [`Service`] or a [`Task`] that takes `()` is its own request.
+/// What [`Cx::ask`](crate::Cx::ask) takes: a [`Call`], a [`Request`] or a [`Selection`](crate::Selection),
+/// two or three of them as a tuple, or any number of one type in a `Vec`. A [`Service`] or a [`Task`] that
+/// takes `()` is its own request.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be asked",
     note = "ask a method as in `Stock::of(id).reserve(2)`, or a `Service` or `Task` as in `Self::BANK.with(value)`"
@@ -41,6 +47,7 @@ pub struct Part(pub(super) PartKind);
 
 pub(super) enum PartKind {
     Object(CallMessage),
+    List(Box<Selection>),
     Outside { asked: QuestionTarget, body: Box<RawValue>, placeholders: Placeholders },
 }
 
@@ -126,6 +133,9 @@ pub trait Answers: Sized {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self>;
 
     fn has_failed(&self) -> bool;
+
+    /// Whether one of the answers is a list of objects.
+    fn has_list() -> bool;
 }
 
 #[diagnostic::do_not_recommend]
@@ -170,6 +180,10 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
     fn has_failed(&self) -> bool {
         self.is_err()
     }
+
+    fn has_list() -> bool {
+        matches!(ShapeTracer::default().shape_of::<T>(), Shape::Struct(name) if name.starts_with(FOUND_SHAPE))
+    }
 }
 
 #[diagnostic::do_not_recommend]
@@ -180,6 +194,10 @@ impl<A: Answers, B: Answers> Answers for (A, B) {
 
     fn has_failed(&self) -> bool {
         self.0.has_failed() || self.1.has_failed()
+    }
+
+    fn has_list() -> bool {
+        A::has_list() || B::has_list()
     }
 }
 
@@ -192,6 +210,10 @@ impl<A: Answers, B: Answers, C: Answers> Answers for (A, B, C) {
     fn has_failed(&self) -> bool {
         self.0.has_failed() || self.1.has_failed() || self.2.has_failed()
     }
+
+    fn has_list() -> bool {
+        A::has_list() || B::has_list() || C::has_list()
+    }
 }
 
 #[diagnostic::do_not_recommend]
@@ -203,6 +225,15 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     fn has_failed(&self) -> bool {
         self.iter().any(Answers::has_failed)
     }
+
+    fn has_list() -> bool {
+        Answer::<T>::has_list()
+    }
+}
+
+/// Returns the role of the parameter in which a `#[then]` method takes an `A`.
+pub fn answer_role<A: Answers>() -> Role {
+    Role::Answer(A::has_list)
 }
 
 /// Reads a service's response body as a payload is read. `()` accepts any body.

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from ._classes.outputs import Output
     from ._codecs.annotations import Key
     from ._questions.failed import Failed
+    from ._questions.found import Found
     from ._windows import Late, ReducedWindow, WeightedWindow, Window, Windows
 else:
     _HOMES = {
@@ -51,6 +52,7 @@ else:
         "Output": "._classes.outputs",
         "Key": "._codecs.annotations",
         "Failed": "._questions.failed",
+        "Found": "._questions.found",
         **dict.fromkeys(["Late", "ReducedWindow", "WeightedWindow", "Window", "Windows"], "._windows"),
     }
 
@@ -68,6 +70,7 @@ __all__ = [
     "Delivery",
     "Failed",
     "Field",
+    "Found",
     "Function",
     "Key",
     "Late",

@@ -235,6 +235,7 @@ impl HashBuffer {
                         ChannelItem::Credit(bytes) => self.numbers([2, u64::from(*bytes)]),
                         ChannelItem::IdQuery(_)
                         | ChannelItem::IdPage(_)
+                        | ChannelItem::Scan(_)
                         | ChannelItem::SessionUpdate(_)
                         | ChannelItem::Move(_)
                         | ChannelItem::Outrun(_)

@@ -4,6 +4,8 @@
 //! [`WORK_MAX`] of work and returns a cursor for the next. Memory is examined one key group at a time, and an
 //! id prefix is found by seeking. So are the ids of a function type that has few, after its first scan.
 
+mod slices;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -37,6 +39,11 @@ use crate::task_error::TaskError;
 /// The most work, counted in entries read, that one list or search request does unless it is for a single id.
 /// It is about 1 ms on a PC, which a record may have to wait at each step of its processing.
 const WORK_MAX: Limit<usize> = Limit { real: 5_000, tiny: 50 };
+/// A slice of a list ends with a key group once it has done this much work, and within one at four times as
+/// much. Code may ask for lists without a pause, so a slice is much shorter than an operator's page.
+const SLICE_WORK: Limit<usize> = Limit { real: 300, tiny: 10 };
+/// The further work of an entry that a list evaluates, beyond that of one that it skips.
+const EVALUATION_WORK: usize = 2;
 /// The work that a text search counts for each started [`TEXT_BYTES`] of a value. One unit is one entry read.
 const TEXT_WORK: Limit<usize> = Limit { real: 10, tiny: 0 };
 const TEXT_BYTES: usize = 256;
@@ -105,7 +112,7 @@ impl SearchFilter {
 
     /// The function type, if the search looks for its ids among all others.
     fn scanned_type(&self) -> Option<&str> {
-        self.function_type.as_deref().filter(|_| self.id.is_none())
+        if self.id.is_none() { self.function_type.as_deref() } else { None }
     }
 
     /// The cost of examining a value, in entries read.
@@ -126,18 +133,27 @@ impl SearchFilter {
 }
 
 /// Where a list or search request may stop once it has read its maximum of entries.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum PageBoundary {
     Entry,
     /// After all states of an address, because a list of ids shows them together.
     Address,
+    /// After all states of an address too, but with the smaller budget of a slice.
+    Slice,
 }
 
 impl PageBoundary {
+    fn work_max(self) -> usize {
+        match self {
+            Self::Entry | Self::Address => WORK_MAX.get(),
+            Self::Slice => 4 * SLICE_WORK.get(),
+        }
+    }
+
     fn is_between(self, last: &[u8], next: &[u8]) -> bool {
         match (self, Key::decode(last), Key::decode(next)) {
             (
-                Self::Address,
+                Self::Address | Self::Slice,
                 Some(Key::State { id: last_id, function_type: last_type, .. }),
                 Some(Key::State { id, function_type, .. }),
             ) => (last_id, last_type) != (id, function_type),
@@ -158,7 +174,7 @@ struct Page<'a> {
 
 impl Page<'_> {
     fn ends_before(&self, key: &[u8]) -> bool {
-        let is_spent = self.wanted.id.is_none() && self.work >= WORK_MAX.get();
+        let is_spent = self.wanted.id.is_none() && self.work >= self.ends_after.work_max();
         is_spent && !self.last.is_empty() && self.ends_after.is_between(&self.last, key)
     }
 
@@ -509,6 +525,10 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
 
         let mut page = Page { wanted, after, ends_after, work: 0, last: Vec::new() };
         for group in self.storage.groups(after).filter(|group| wanted.is_in(*group)) {
+            // Each visit of a key group copies its states in memory, so a slice rather ends between two.
+            if ends_after == PageBoundary::Slice && page.work >= SLICE_WORK.get() {
+                return Ok(Some(kind_prefix(group, KeyKind::State).to_vec()));
+            }
             if let ControlFlow::Break(end) = self.visit_group(group, &mut page, visit)? {
                 return Ok(end);
             }
@@ -594,6 +614,9 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
                     return ControlFlow::Continue(());
                 }
 
+                if page.ends_after == PageBoundary::Slice {
+                    page.work += EVALUATION_WORK;
+                }
                 match visit(key, value) {
                     SearchControl::On => return ControlFlow::Continue(()),
                     SearchControl::ToNextState => next = Some(after_state(function_type, id, name)),

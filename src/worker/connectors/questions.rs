@@ -206,7 +206,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     }
 
     /// `reason` is what `status` reports of a failure.
-    pub(super) fn send_answer(
+    pub(crate) fn send_answer(
         &mut self,
         now: Instant,
         from: KeyGroup,

@@ -5,13 +5,14 @@
 //!
 //! Invariants:
 //! - The frame that lets a reply leave also stores it, or deletes its entry.
-//! - Only a failure is ever replaced, because a retry of its dead letter may succeed.
+//! - A failure may be replaced, because a retry of its dead letter may succeed. A refusal with the status 503
+//!   is replaced when a repeat runs. No other reply is.
 //! - The entries of a day take at most [`Worker::replies_bytes_max`].
 
 use embassy_time::Instant;
 use fogfun_core::admin::Counter;
 use fogfun_core::connector::FAILURE_TYPENAME;
-use fogfun_core::connector::replies::is_keyed_client;
+use fogfun_core::connector::replies::{is_keyed_client, reply_key};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::{
     Envelope, decode_envelope, decode_remembered, encode_envelope, encode_remembered,
@@ -20,7 +21,7 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::{REPLY_KEPT_MS, ReplyTally, reply_key};
+use super::{REPLY_KEPT_MS, ReplyTally};
 use crate::io::ShellRequest;
 use crate::{InvocationMonitor, Worker};
 
@@ -52,6 +53,12 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if self.admit(now, key.len() + entry.len()) {
             self.write_remembered(now, key, Some(entry));
         }
+    }
+
+    /// Notes that a request runs again. Its entry shrinks, so it needs no room.
+    pub(crate) fn await_reply_again(&mut self, now: Instant, client: &str) {
+        let entry = encode_remembered(now.as_millis() + REPLY_KEPT_MS, &[]);
+        self.write_remembered(now, reply_key(client).to_vec(), Some(entry));
     }
 
     /// Stores a reply, and passes it to its client after the commit. `is_late` says that it was sent in an

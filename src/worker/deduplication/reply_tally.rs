@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 use fogfun_core::connector::replies::id_in_group;
+use fogfun_core::connector::replies::reply_key;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::{decode_remembered, encode_remembered};
 
-use super::{REPLY_KEPT_MS, reply_key};
+use super::REPLY_KEPT_MS;
 use crate::storage::Storage;
 
 /// Chosen: a tally then has seven numbers.

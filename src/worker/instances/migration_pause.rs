@@ -128,6 +128,11 @@ impl Instances {
             || self.redirections.as_ref().is_some_and(|redirections| redirections.holds(function_type))
     }
 
+    /// Whether a type waits for the operator, because its state seems renamed.
+    pub(crate) fn is_suspected(&self, function_type: &TypeName) -> bool {
+        self.redirections.as_ref().is_some_and(|redirections| redirections.suspected.contains(function_type))
+    }
+
     fn is_migrating(&self, function_type: &TypeName) -> bool {
         match &self.migration_pause {
             None => false,

@@ -4,10 +4,13 @@
 //! their tickets are. It gets the recorded question's answer, at the recorded time. A new question without a
 //! counterpart times out, and a recorded answer without a counterpart is skipped.
 //!
+//! The question for a list counts as one to an egress, because the journal lacks the listed objects.
+//!
 //! After a class is split, another function type may ask in place of the recorded one. So before an answer is
 //! skipped, it goes to an equal question of the same id, if that has no counterpart either.
 
 use fogfun_core::journal::{RecordedCall, RecordedEffect};
+use fogfun_core::list::LIST_TYPE;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 use fogfun_core::value::question::{Question, RawAnswer};
@@ -37,7 +40,8 @@ impl QuestionMatcher {
 
     pub(super) fn add_new(&mut self, now_ms: u64, call: &RecordedCall) {
         for (egress, question) in questions_of(call) {
-            let due_ms = now_ms.saturating_add(question.timeout_ms.unwrap_or(0));
+            // A list has no timeout of its own. The timer of its asker ends it.
+            let due_ms = now_ms.saturating_add(question.timeout_ms.unwrap_or(u64::MAX));
             let pair = self.pair(&call.address, egress, &question, |pair| pair.new.is_none());
             pair.new = Some((question, due_ms));
         }
@@ -134,9 +138,14 @@ impl QuestionPair {
 }
 
 fn questions_of(call: &RecordedCall) -> impl Iterator<Item = (Address, Question)> {
-    call.effects().iter().filter_map(|effect| {
-        let RecordedEffect::Output(output) = effect else { return None };
-        let question = Question::from_value(&output.value)?;
-        Some((Address::new(CONNECTOR_TYPE, &output.to).ok()?, question))
+    call.effects().iter().filter_map(|effect| match effect {
+        RecordedEffect::Output(output) => {
+            let question = Question::from_value(&output.value)?;
+            Some((Address::new(CONNECTOR_TYPE, &output.to).ok()?, question))
+        }
+        RecordedEffect::Send(sent) if *sent.target.function_type() == LIST_TYPE => {
+            Some((sent.target.clone(), Question::from_value(&sent.value)?))
+        }
+        _ => None,
     })
 }

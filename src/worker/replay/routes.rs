@@ -11,6 +11,7 @@ use std::collections::{HashMap, VecDeque};
 use fogfun_core::admin::carried::shortened_answer;
 use fogfun_core::admin::ended::overtakes;
 use fogfun_core::journal::{RecordedCall, RecordedEffect, SentMessage};
+use fogfun_core::list::LIST_TYPE;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
@@ -131,6 +132,8 @@ impl RouteMessages {
 
 fn messages_of(call: &RecordedCall) -> impl Iterator<Item = &SentMessage> {
     call.effects().iter().filter_map(|effect| match effect {
+        // The answer of a list comes from the recording, like that of an egress.
+        RecordedEffect::Send(sent) if *sent.target.function_type() == LIST_TYPE => None,
         RecordedEffect::Send(sent) if sent.delay_us.is_none() => Some(sent),
         _ => None,
     })

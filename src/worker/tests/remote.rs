@@ -24,6 +24,7 @@ mod partial;
 mod quick;
 mod sizes;
 mod slow;
+mod steps;
 mod stuck;
 
 const COUNT: PersistedValue<i64> = PersistedValue::new("count");

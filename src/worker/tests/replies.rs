@@ -6,14 +6,16 @@ use fogfun_core::Value;
 use fogfun_core::admin::objects::{ObjectAsk, ObjectRequest};
 use fogfun_core::admin::questions::TIMEOUT_TYPENAME;
 use fogfun_core::admin::{AdminRequest, DeadLetterFilter};
-use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
-use fogfun_core::function::OperationResult;
+use fogfun_core::connector::replies::{read_refusal, refusal};
+use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
+use fogfun_core::function::{Context, Handlers, OperationResult, PersistedValue};
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
+use fogfun_core::support::{ClusterCapabilities, DataFeatures};
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{Headers, METHOD};
 use fogfun_core::value::question::ANSWER_TYPENAME;
-use fogfun_core::value::{Address, TypedValue};
+use fogfun_core::value::{Address, TypeName, TypedValue};
 use fogfun_http::connector::{CommitNotice, PostedRecord};
 use fogfun_module::Module;
 use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Service, State, Task, function};
@@ -21,7 +23,7 @@ use fogfun_objects::prelude::{Answer, App, Cx, Object, Reply, Service, State, Ta
 use super::bench::*;
 use super::linked::application;
 use crate::invocation::envelope_hash;
-use crate::io::ShellRequest;
+use crate::io::{Broadcast, ShellRequest, WorkerInput};
 use crate::{CRASHES_MAX, Suspect};
 
 /// A request's text is its reply, or says that it fails, or names an id that replies in its place.
@@ -34,6 +36,11 @@ fn bench_with(workers: usize, limits: WorkerLimits) -> Bench {
         Some(("answer", client)) => context.send(Address::new(REPLY_TYPE, client)?, "passed on"),
         _ if text == "fail" => Err(fogfun_core::FunctionError::terminal("it fails")),
         _ if text == "silent" => Ok(()),
+        _ if text == "busy" => {
+            let calls =
+                PersistedValue::<i64>::new("calls").update(context, |calls| calls.unwrap_or(0) + 1)?;
+            context.reply(refusal(if calls == 1 { 503 } else { 429 }, "later"))
+        }
         _ => context.reply(text),
     });
     Bench::new(workers, limits, function)
@@ -65,6 +72,9 @@ fn heard(bench: &mut Bench) -> Vec<String> {
             CommitNotice::Fetchable(_) => panic!("nothing is fetchable"),
         },
         ShellRequest::Replied { value, .. } if value.typename == FAILURE_TYPENAME => "failed".to_owned(),
+        ShellRequest::Replied { value, .. } if value.typename == REFUSAL_TYPENAME => {
+            read_refusal(value.bytes()).0.to_string()
+        }
         ShellRequest::Replied { value, .. } => value.get::<String>().unwrap(),
         other => panic!("{other:?}"),
     };
@@ -100,8 +110,64 @@ fn another_user_or_another_body_gets_no_reply() {
     let mut bench = bench(1);
     post(&mut bench, request("k", "secret"));
     let of_bob = request_with("x", "k", "secret", &[(METHOD, "rent"), ("property.user", "bob")]);
-    assert_eq!(post(&mut bench, of_bob), ["Repeated"]);
+    assert_eq!(post(&mut bench, of_bob.clone()), ["Reused"]);
+    assert_eq!(post(&mut bench, PostedRecord { reply_to: None, ..of_bob }), ["Reused"]);
     assert_eq!(post(&mut bench, request("k", "other")), ["Reused"]);
+}
+
+fn json_request(json: &str) -> PostedRecord {
+    let record =
+        PostedRecord { value: TypedValue::new("application/json", json.as_bytes()), ..request("k", "") };
+    PostedRecord { reply_to: record.keyed_client(), ..record }
+}
+
+/// Its function replies with the number of its calls.
+fn counting_bench(features: DataFeatures) -> Bench {
+    let count = |context: &mut Context<'_>, _: &TypedValue| {
+        let calls = PersistedValue::<i64>::new("calls").update(context, |calls| calls.unwrap_or(0) + 1)?;
+        context.reply(format!("call {calls}"))
+    };
+    let module = Module::new().bind(TypeName::from_static("test/a"), Handlers::new().fallback(count));
+    let mut bench = Bench::new(1, limits(), module);
+    let support = ClusterCapabilities { features, ..ClusterCapabilities::newest(bench.limits.sizes) };
+    bench.tell(0, WorkerInput::Broadcast(Broadcast::Support(support)));
+    bench
+}
+
+#[test]
+fn a_repeat_may_write_its_json_in_another_way_but_not_its_numbers() {
+    let mut bench = counting_bench(DataFeatures::ALL);
+    assert_eq!(post(&mut bench, json_request(r#"{"b": 1.0, "a": 2}"#)), ["Accepted", "call 1"]);
+    for repeat in [r#"{"a":2,"b":1.0}"#, "{\n \"a\" : 2,\n \"b\" : 1.0\n}"] {
+        assert_eq!(post(&mut bench, json_request(repeat)), ["call 1", "Joined"]);
+        assert_eq!(post(&mut bench, PostedRecord { reply_to: None, ..json_request(repeat) }), ["Repeated"]);
+    }
+    assert_eq!(post(&mut bench, json_request(r#"{"a":2,"b":1}"#)), ["Reused"]);
+}
+
+#[test]
+fn the_new_hashes_wait_for_every_board_and_the_former_ones_still_match() {
+    let first = json_request(r#"{"b": 1, "a": 2}"#);
+    let mut bench = counting_bench(DataFeatures::LAST_RELEASE);
+    assert_eq!(post(&mut bench, first.clone()), ["Accepted", "call 1"]);
+    assert_eq!(post(&mut bench, json_request(r#"{"a":2,"b":1}"#)), ["Reused"]);
+
+    // After a restart, the bench has all features.
+    bench.restart(1);
+    assert_eq!(post(&mut bench, first.clone()), ["call 1", "Joined"]);
+    assert_eq!(post(&mut bench, PostedRecord { reply_to: None, ..first }), ["Repeated"]);
+}
+
+#[test]
+fn after_a_refusal_with_503_one_repeat_runs_and_the_others_join_it() {
+    let mut bench = bench(1);
+    assert_eq!(post(&mut bench, request("k", "busy")), ["Accepted", "503"]);
+    bench.restart(1);
+    assert_eq!(post(&mut bench, PostedRecord { reply_to: None, ..request("k", "busy") }), ["Repeated"]);
+
+    bench.take(request("k", "busy"));
+    assert_eq!(post(&mut bench, request("k", "busy")), ["Accepted", "Joined", "429"]);
+    assert_eq!(post(&mut bench, request("k", "busy")), ["429", "Joined"]);
 }
 
 #[test]
@@ -150,6 +216,11 @@ impl Locker {
         cx.ask_and_reply(Self::NOWHERE.with(text), timeout, cx.me().answered())
     }
 
+    #[on_request]
+    fn open(&self, cx: &mut Cx<Self>) -> String {
+        if cx.is_older_than(Duration::from_secs(5)) { "too late" } else { "open" }.to_owned()
+    }
+
     fn echo(&self, text: String) -> String {
         text
     }
@@ -166,6 +237,21 @@ fn lockers() -> Bench {
     let limits =
         WorkerLimits { sizes: with_effects(1024 * 1024), memory_bytes: 32 * 1024 * 1024, ..limits() };
     Bench::with_application(1, limits, application(&module.with_wiring(""), module))
+}
+
+#[test]
+fn an_object_sees_that_its_request_has_waited_also_through_a_restart() {
+    let mut bench = lockers();
+    for (seconds, reply) in [(4, "open"), (6, "too late")] {
+        // The bench has no wall clock, so the node does not stamp the request.
+        let taken_ms = bench.now.as_millis().to_string();
+        bench.take(request_with("x", reply, "", &[(METHOD, "open"), ("time", &taken_ms)]));
+        bench.commit();
+        bench.restart(1);
+        bench.pass_time(Duration::from_secs(seconds));
+        bench.live();
+        assert_eq!(heard(&mut bench).last().unwrap(), reply);
+    }
 }
 
 #[test]

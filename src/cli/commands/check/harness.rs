@@ -1,5 +1,5 @@
-//! Decodes ingress records and validates egress results for Python's test harness, with the code that a node
-//! uses.
+//! Decodes ingress records, validates egress results and evaluates lists for Python's test harness, with the
+//! code that a node uses.
 //!
 //! With the variable `FOGFUN_HARNESS`, `check --describe` first [reads the wiring](read_wiring), and goes
 //! on after the description. Each further line of its input is a [`Request`] in JSON, and gets one line as
@@ -14,8 +14,10 @@ use bytes::Bytes;
 use fogfun_core::connector::format::{DecodeError, PayloadFormat};
 use fogfun_core::connector::id::{DeduplicationKey, IdMatch, SeenMessageIds};
 use fogfun_core::connector::{IngressTopic, MessageId, OutgoingValue};
-use fogfun_core::state::value::Envelope;
-use fogfun_core::value::{Address, TypeName, TypedValue};
+use fogfun_core::list::{ListScan, Selection};
+use fogfun_core::state::value::{Envelope, StateValue};
+use fogfun_core::value::question::Question;
+use fogfun_core::value::{Address, TypeName, TypedValue, UnknownFields};
 use fogfun_module::{DeclaredSettings, Specification, has_same_broker};
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, Subscription};
 use fogfun_mqtt::format::{Undecoded, decode_for_entry, explained, outbox_of};
@@ -36,6 +38,16 @@ enum Request {
     /// Encodes a result as its egress would. For MQTT, the answer has the record, and the `entries` that get
     /// it.
     Judge(EgressResult),
+    /// Evaluates a list of objects. The answer is the one that its question gets.
+    List(ListQuestion),
+}
+
+#[derive(Deserialize)]
+struct ListQuestion {
+    /// The JSON of the question.
+    question: String,
+    /// The type name and the bytes of each state of the listed class, by id and name.
+    objects: BTreeMap<String, BTreeMap<String, (String, String)>>,
 }
 
 #[derive(Deserialize)]
@@ -85,6 +97,7 @@ pub(crate) fn serve_harness(module: &Specification) -> std::io::Result<()> {
             Ok(Request::Decode(record)) => decode(module, record),
             Ok(Request::Remember(id)) => remember(seen.entry(id.harness).or_default(), &id),
             Ok(Request::Judge(result)) => judge(module, &result),
+            Ok(Request::List(asked)) => list(module, &asked),
             Err(error) => Err(error.into()),
         };
         let answer = answer.unwrap_or_else(|error| json!({"error": error.to_string()}));
@@ -198,6 +211,30 @@ fn judge(module: &Specification, result: &EgressResult) -> Answer {
         egress.show(&OutgoingValue { envelope: &envelope, message_id: MessageId::NONE, has_room: true })?;
     }
     Ok(Value::Null)
+}
+
+fn list(module: &Specification, asked: &ListQuestion) -> Answer {
+    let question = Question::parse(asked.question.as_bytes()).ok_or("the message is not a question")?;
+    let selection = Selection::from_question(&question).ok_or("the question is not for a list")?;
+
+    let mut objects = Vec::new();
+    for (id, encoded) in &asked.objects {
+        let mut states = Vec::new();
+        for (name, (typename, base64)) in encoded {
+            let value = StateValue {
+                typename: typename.into(),
+                value: bytes_of(base64)?.into(),
+                expires_at_ms: None,
+                unknown_fields: UnknownFields::NONE,
+            };
+            states.push((name.into(), value));
+        }
+        objects.push((id.as_str(), states));
+    }
+
+    // As a text, the answer keeps the digits of its numbers and the order of its keys.
+    let found = ListScan::evaluate(selection, module.time.zone.rules(), objects);
+    Ok(serde_json::to_string(&question.answer().with_result(found))?.into())
 }
 
 fn bytes_of(base64: &str) -> Result<Bytes, String> {

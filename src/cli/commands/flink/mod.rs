@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use fogfun_advice::health::judge;
 use fogfun_advice::referral;
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{AdminRequest, FlinkStatus, FlinkStep, Status};
 use fogfun_core::connector::flink_move::GATEWAY;
 use fogfun_flink::order;
@@ -20,6 +21,7 @@ use crate::cli::display::words::count;
 use crate::cli::node::ask;
 use crate::cli::node::data::with_data;
 use crate::cli::{Exit, Failure, print, print_error};
+use crate::loading::review::kept_declarations;
 
 mod files;
 
@@ -49,6 +51,7 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
     } else if flink.is_here() {
+        refuse_lists(data)?;
         print_differences();
         let cancel = with_data("fogfun flink move --cancel", data);
         print(&format!(
@@ -66,6 +69,25 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
     let timers = count(flink.timers, "timer");
     print(&format!("The application runs on Flink, with {states} and {timers} from this node."));
     Ok(Exit::Done)
+}
+
+/// Fails if the code that runs on `data` asks for a list of objects.
+fn refuse_lists(data: &Path) -> Result<(), Failure> {
+    let declarations = Declarations::parse(&kept_declarations(data).unwrap_or_default());
+    let mut findings = String::new();
+    for (function_type, class) in &declarations.objects {
+        for method in &class.list_continuations {
+            findings += &format!(
+                "\n- `{method}` of {function_type} takes a list of objects, but Flink cannot list them: let \
+                 one object collect what it needs from messages"
+            );
+        }
+    }
+    if findings.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("The application stays on the node:{findings}").into())
+    }
 }
 
 /// Prints the guide's list to stderr, because scripts read the other output.

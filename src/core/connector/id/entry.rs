@@ -33,6 +33,15 @@ pub struct IdEntry {
 impl IdEntry {
     pub const LONG_BYTES: usize = 12;
 
+    fn new(id_hash: u64, payload_hash: u64) -> Self {
+        let [a, b, c, d, e, f, g, h] = id_hash.to_be_bytes();
+        let [p, q, r, s, ..] = payload_hash.to_be_bytes();
+        Self {
+            short: u64::from_be_bytes([a, b, c, d, e, f, p, q]),
+            extension: u32::from_be_bytes([g, h, r, s]),
+        }
+    }
+
     /// Reads entries in the long form.
     pub fn decode_long(bytes: &[u8]) -> impl Iterator<Item = Self> {
         let entries = bytes.as_chunks::<{ Self::LONG_BYTES }>().0;
@@ -71,6 +80,8 @@ impl IdEntry {
 pub struct RecordHashes {
     id: u64,
     entry: IdEntry,
+    /// The entry that an earlier version has stored for this record, if that differs.
+    former_entry: Option<IdEntry>,
     /// The hash of the id together with the method's arguments, if those are known.
     pub(super) call: Option<u64>,
 }
@@ -78,11 +89,10 @@ pub struct RecordHashes {
 impl RecordHashes {
     pub fn new(key: &DeduplicationKey) -> Self {
         let id = xxh3_64(&key.id);
-        let [a, b, c, d, e, f, g, h] = id.to_be_bytes();
-        let [p, q, r, s, ..] = key.payload_hash.to_be_bytes();
-        let short = u64::from_be_bytes([a, b, c, d, e, f, p, q]);
+        let entry = IdEntry::new(id, key.payload_hash);
+        let former_entry = key.former_payload_hash.map(|payload| IdEntry::new(id, payload));
         let call = key.arguments_hash.map(|arguments| xxh3_64_with_seed(&key.id, arguments));
-        Self { id, entry: IdEntry { short, extension: u32::from_be_bytes([g, h, r, s]) }, call }
+        Self { id, entry, former_entry, call }
     }
 
     pub fn entry(self) -> IdEntry {
@@ -101,7 +111,9 @@ impl RecordHashes {
     }
 
     pub(super) fn is_repeat_of(self, entry: IdEntry) -> bool {
-        let short = IdEntry { extension: 0, ..self.entry };
-        [self.entry, short, self.entry_without_payload()].contains(&entry)
+        let is_form_of = |own: IdEntry| entry == own || entry == IdEntry { extension: 0, ..own };
+        is_form_of(self.entry)
+            || self.former_entry.is_some_and(is_form_of)
+            || entry == self.entry_without_payload()
     }
 }

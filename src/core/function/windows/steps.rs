@@ -93,6 +93,11 @@ pub fn step_name(name: &str) -> Option<SmolStr> {
     (PREFIX.len() + name.len() <= STATE_NAME_BYTES_MAX).then(|| format_smolstr!("{PREFIX}{name}"))
 }
 
+/// Whether a state's name is that of a step.
+pub fn is_step_name(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
 /// Returns the state of open windows with the readings of its step, or `None` if the step is not its own.
 pub fn with_step(windows: &[u8], step: &[u8]) -> Option<Vec<u8>> {
     let step = Step::decode(step, windows.len())?;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fogfun_core::connector::OfferOutcome;
 use fogfun_core::connector::format::PayloadReader;
 use fogfun_core::connector::io::DriverMessage;
-use fogfun_core::connector::replies::read_refusal;
+use fogfun_core::connector::replies::{FINAL_FAILURE, read_refusal};
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::message::METHOD;
@@ -39,8 +39,8 @@ pub(super) enum Answer {
 pub(super) struct RequestInFlight {
     /// Closed once the client has its response or has disconnected.
     answers: Sender<Answer>,
-    /// The address for the reply, if the client waits. The repeats of a request share it.
-    client: Option<Address>,
+    /// The addresses of which one gets the reply, if the client waits. The repeats of a request share them.
+    clients: [Option<Address>; 2],
     is_taken: bool,
     is_replied: bool,
     /// Keeps the body's bytes counted against the server's memory limit until the worker has taken the
@@ -85,7 +85,7 @@ pub(super) fn taken(shared: &ServerState, request: u64, taken: OfferOutcome) {
 pub(super) fn replied(shared: &ServerState, client: &str, value: &TypedValue) -> bool {
     let mut is_heard = false;
     for entry in shared.under_way.borrow_mut().values_mut() {
-        if !entry.is_replied && entry.client.as_ref().is_some_and(|it| it.id() == client) {
+        if !entry.is_replied && entry.clients.iter().flatten().any(|it| it.id() == client) {
             entry.is_replied = entry.answers.try_send(Answer::Replied(value.clone())).is_ok();
             is_heard |= entry.is_replied;
         }
@@ -150,6 +150,7 @@ async fn take(
     let body = read_body(shared, ingress, request).await?;
 
     let wait = asked.wait;
+    let has_user = asked.headers.as_ref().is_some_and(|headers| headers.user().is_some());
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, request.extensions().get(), begin, wait).await;
     drop(waiting);
@@ -165,8 +166,15 @@ async fn take(
             Ok(answer::repeated())
         }
         Answer::Taken(OfferOutcome::Reused) => {
-            let text = "this `idempotency-key` was used before with another body or method: repeat a request \
-                unchanged, and give each new request a new key";
+            // The hash of a request does not tell which of its parts differs.
+            let text = if has_user {
+                "another user has used this `idempotency-key`, or it was used before with another body or \
+                 method, so this request did not count: repeat a request unchanged, and give each new request \
+                 a new key, such as a UUID"
+            } else {
+                "this `idempotency-key` was used before with another body or method: repeat a request \
+                 unchanged, and give each new request a new key"
+            };
             Err(ErrorResponse::new(StatusCode::UNPROCESSABLE_ENTITY, text))
         }
         Answer::Taken(OfferOutcome::Refused(text)) => {
@@ -175,18 +183,20 @@ async fn take(
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
             // Do not send the reason: it quotes the program's code, and this port has no authentication.
-            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why. There is \
-                none if an operator has dropped it, or if only a question of it has failed, which `fogfun why` \
-                shows";
+            let text = if value.bytes() == FINAL_FAILURE {
+                "the request failed, and may have taken effect. This is final, and there is no dead letter: \
+                 `fogfun why` shows the cause"
+            } else {
+                "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why. There is none if \
+                 an operator has dropped the request"
+            };
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
             counters.replied += 1;
             let (status, reason) = read_refusal(value.bytes());
-            Ok(answer::text(
-                StatusCode::from_u16(status).unwrap_or(StatusCode::UNPROCESSABLE_ENTITY),
-                &reason,
-            ))
+            let status = StatusCode::from_u16(status).unwrap_or(StatusCode::UNPROCESSABLE_ENTITY);
+            Ok(answer::refused(&ErrorResponse::new(status, reason), ingress.methods()))
         }
         Answer::Replied(value) => {
             counters.replied += 1;
@@ -219,10 +229,10 @@ fn hand_over(
         PostedRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to: None };
     record.reply_to = wait.and_then(|_| record.keyed_client().or_else(|| shared.waiter_of(request)));
 
-    let client = record.reply_to.clone();
+    let clients = [record.reply_to.clone(), record.former_client()];
     let (sender, answers) = smol::channel::bounded(2);
     let entry =
-        RequestInFlight { answers: sender, client, is_taken: false, is_replied: false, body: Some(body) };
+        RequestInFlight { answers: sender, clients, is_taken: false, is_replied: false, body: Some(body) };
     let earlier = shared.under_way.borrow_mut().insert(request, entry);
     assert!(earlier.is_none(), "a request's number is its own");
     let Some(&(connector, _)) = shared.ports.iter().find(|(_, other)| other.name == port.name) else {

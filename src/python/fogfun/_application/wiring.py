@@ -54,7 +54,18 @@ def _ingresses(app: App) -> Iterator[str]:
     if methods := _entries(app, "request", _request):
         targets = sorted({path.rpartition("/")[0] for path, _ in methods})
         spec = {"id": f"{app.name}/http", "port": settings.port, "targets": targets}
+        spec["rawMethods"] = _raw_methods(app) or None
         yield _document("fogfun.http.v1/ingress", spec, place) + _list("methods", methods)
+
+
+def _raw_methods(app: App) -> list[str]:
+    """Returns the methods for requests that get a body as it was sent."""
+    return [
+        f"{members.typename}/{method.name}"
+        for members in classes_of(app).values()
+        for method in members.methods.values()
+        if method.is_request and method.reader.takes_bytes
+    ]
 
 
 def _mqtt_ingresses(app: App, topics: _Entries) -> Iterator[str]:

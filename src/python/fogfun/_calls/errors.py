@@ -45,13 +45,14 @@ class Refuse(Reject):
     """Answers a waiting HTTP client with a status from 400 to 499 and the reason, without a dead letter.
 
     Raised, it undoes the call, and is a plain `Reject` if no client waits. Returned, it commits the call.
+    The status 503 says that running the method again is harmless, so a repeat with the same key does that.
     """
 
     __module__ = "fogfun"
 
     def __init__(self, reason: object = "", status: int = 422) -> None:
-        if not isinstance(status, int) or not 400 <= status <= 499:
-            raise ValueError(f"`Refuse` takes a status from 400 to 499, not {status!r}")
+        if not isinstance(status, int) or not (400 <= status <= 499 or status == 503):
+            raise ValueError(f"`Refuse` takes a status from 400 to 499, or 503, not {status!r}")
         super().__init__(reason)
         self.status = int(status)
 

@@ -2,9 +2,9 @@
 
 import json
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from time import time as _unix_time
-from typing import Any, Dict, List, Optional, Tuple
+from typing import Any, Dict, List, Optional, Tuple, Union
 
 from statefun import Context, Message
 
@@ -39,6 +39,14 @@ class Record:
     """The `properties` with their values as unchanged bytes, for Kafka's headers that are not text."""
     queued: bool = field(default=False, compare=False, repr=False)
     """Whether the record has waited while the node was away. The first live ones after a queue count too."""
+    _now: Optional[float] = field(default=None, compare=False, repr=False)
+    """When the call began, in Unix seconds."""
+
+    def is_older_than(self, age: Union[timedelta, float]) -> bool:
+        """Whether the record is `queued`, or its `time` differs from now by more than these seconds."""
+        seconds = age.total_seconds() if isinstance(age, timedelta) else age
+        now = _unix_time() if self._now is None else self._now
+        return self.queued or abs(now - self.time.timestamp()) > seconds
 
     @property
     def user(self) -> Optional[str]:
@@ -114,6 +122,7 @@ def record(message: Message) -> Record:
         timestamp=_timestamp(named["timestamp"], zone) if "timestamp" in named else None,
         headers=with_prefix(raw, "property."),
         queued=named.get("queued") == "true",
+        _now=getattr(message, "unix_seconds", None),
     )
 
 
@@ -135,7 +144,9 @@ def _described(message: Message, time: datetime) -> Record:
     properties = [(name, text) for name, text in fields["properties"]]
     headers = [(name, text.encode()) for name, text in properties]
     origin = (fields["topic"], fields["captures"], fields["retained"])
-    return Record(*origin, properties, payload, time, headers=headers, queued=fields.get("queued", False))
+    is_queued = fields.get("queued", False)
+    now = getattr(message, "unix_seconds", None)
+    return Record(*origin, properties, payload, time, headers=headers, queued=is_queued, _now=now)
 
 
 def value_or_bytes(message: Message) -> Any:

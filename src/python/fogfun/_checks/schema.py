@@ -33,7 +33,7 @@ from .._classes.readers import annotation_of
 from .._codecs.annotations import Attribute
 from .._codecs.codec import ANY, Codec, RowShape, Shape
 from .._codecs.stored import StoredCodecs
-from .._questions.continuations import may_continue
+from .._questions.continuations import may_continue, takes_found
 from .._serving.batch import bound_functions
 from .._values.typed import CONTENT
 from .sources import stored_calls, timer_keys
@@ -65,6 +65,7 @@ def _for_operator(members: Members) -> Declared:
         "own_topics": own,
         "other_topics": [topic for topic in kept if topic not in own],
         "methods": [_method_for_operator(name, method) for name, method in callable_methods(members).items()],
+        "list_continuations": [name for name, method in members.methods.items() if takes_found(method)],
     }
 
 

@@ -36,6 +36,7 @@ from .._codecs.stored import StoredCodecs
 from .._values.json import read_json
 from .._values.plain import is_model
 from .failed import Failed
+from .found import Found
 from .open_questions import reason_of
 
 Answer = Dict[str, Any]
@@ -129,6 +130,18 @@ def is_continuation(method: Method) -> bool:
     """Whether the first parameter names `Failed`, so that only an answer is meant to fill it."""
     first = _answer_parameter(method.parameters)
     return first is not None and Failed in _answer_options(first.annotation, method.globals)
+
+
+@lru_cache(maxsize=1024)
+def takes_found(method: Method) -> bool:
+    """Whether the first parameter names `Found`. So `flink move` knows which classes ask for lists."""
+    try:
+        first = _answer_parameter(method.parameters)
+        options = _answer_options(first.annotation, method.globals) if first else []
+    except Exception:
+        # A mere helper may have any annotation.
+        return False
+    return any(Found in (option, get_origin(option)) for option in options)
 
 
 def answer_of(method: Method, result: Any) -> Answer:

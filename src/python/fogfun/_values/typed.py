@@ -185,6 +185,8 @@ class LazyMessage(_Lazy, Message):
     """Only a record has headers."""
     time_zone: Zone | None = None
     """The application's time zone, if module.yaml names one."""
+    unix_seconds: float | None = None
+    """When the call that handles this message began."""
 
     def __init__(self, target_typename: str, target_id: str, typed_value: Value) -> None:
         if not target_id:

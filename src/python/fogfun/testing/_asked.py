@@ -12,8 +12,8 @@ from statefun import Message
 from .._classes.asked_functions import ANSWER_BYTES_MAX, encode_answer
 from .._classes.outputs import AskedFunction, Egress
 from .._codecs.outside import OutsideCodecs
-from .._questions.answers import ANSWER, EGRESS
-from .._questions.asking import CONTINUATION, TIMED_OUT, TOKEN_PREFIX
+from .._questions.answers import EGRESS
+from .._questions.asking import ANSWER, CONTINUATION, TIMED_OUT, TOKEN_PREFIX
 from .._questions.carried import encode_carried
 from .._questions.failed import Failed
 from .._values.plain import message_json

@@ -33,10 +33,12 @@ from .._classes.methods import CALL
 from .._classes.outputs import FunctionEgress
 from .._classes.parameters import REQUEST
 from .._questions.answers import EGRESS
-from .._questions.asking import CONTINUATION, QUESTION
+from .._questions.asking import ANSWER, CONTINUATION, QUESTION
+from .._questions.selection import LIST_TYPE
 from .._serving.batch import Handler, bound_functions
+from .._values.plain import message_json
 from .._values.states import JSON_TYPE, check_keys
-from .._values.typed import CONTENT, ENDED_TYPE, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, read_state, to_state, value_parts
+from .._values.typed import CONTENT, ENDED_TYPE, KAFKA_RECORD, NOTHING_AT, RECORD_TYPE, WINDOWS_MESSAGE, LazyMessage, Value, read_state, to_state, value_parts
 from .._values.wire import field as wire_field, varint
 from .._values.zones import Zone, in_zone, local_time
 from . import _rules
@@ -211,7 +213,7 @@ class Harness:
             for method in members.methods.values():
                 found = re.fullmatch(f"/{re.escape(function)}/(.+)/{re.escape(method.name)}", path)
                 if found and method.is_request:
-                    message = message_to(function, unquote(found[1]), {} if body is None else body)
+                    message = message_to(function, unquote(found[1]), _body_for(method, body))
                     headers = encode_headers([("method", method.name), ("time", str(self._unix_ms()))])
                     headers += encode_headers([(f"property.{name}", text) for name, text in properties])
                     return self._with_consequences(self._call(message, (CLIENT, "client"), headers))
@@ -529,7 +531,18 @@ class Harness:
     def _pass_on(self, message: Message, sender: Address, headers: bytes = b"") -> Effects:
         if message in self._rejections:
             raise self._rejections.pop(message)
+        if message.target_typename == LIST_TYPE:
+            return self._answer_list(message, sender)
         return self._call(message, sender, headers) if self._is_here(message.target_typename, sender[0]) else Effects()
+
+    def _answer_list(self, message: Message, asker: Address) -> Effects:
+        if not self._module:
+            raise ValueError("with `module=False` the harness cannot list objects: leave that argument out")
+        question = message.raw_value() or b""
+        typename = json.loads(question)["call"]["kwargs"]["selection"]["function_type"]
+        objects = {id: self._live_states((function, id)) for function, id in self._states if function == typename}
+        answer = Value(ANSWER, True, self._module.answer_list(question, objects))
+        return self._call(LazyMessage(*asker, answer), (LIST_TYPE, message.target_id))
 
     def _is_here(self, function: str, sender: str) -> bool:
         """Whether the node would call this program for `function`. Without a module the namespace decides."""
@@ -638,6 +651,15 @@ class Harness:
             reply = self._handler.handle_sync(request, lambda: False)
         _rules.check_reply(reply, reply_bytes_max)
         return FromFunction.FromString(reply).invocation_result
+
+
+def _body_for(method: Any, body: Any) -> Any:
+    """As on a node, a method that takes `bytes` gets those that a client would send."""
+    if not method.reader.takes_bytes or isinstance(body, bytes):
+        return {} if body is None else body
+    if body is None or isinstance(body, str):
+        return (body or "").encode()
+    return message_json(body)
 
 
 def _is_window_of(address: Address, message: Message, sender: Address) -> bool:

@@ -143,6 +143,15 @@ class Module:
             warnings.warn(refusal, stacklevel=2)
             return None
 
+    def answer_list(self, question: bytes, objects: dict[str, dict[str, Any]]) -> bytes:
+        """Returns the answer to the question for a list. `objects` has the states of each id of its class."""
+        encoded = {
+            id: {name: [it.typename, base64.b64encode(it.value).decode()] for name, it in states.items()}
+            for id, states in objects.items()
+        }
+        answer: str = self._pipe.ask({"list": {"question": question.decode(), "objects": encoded}})
+        return answer.encode()
+
     def captures(self, function: str, topic: str) -> dict[str, str]:
         patterns = [known["topic"] for known in self.topics if function in known["targets"]]
         for pattern in patterns:

@@ -17,6 +17,7 @@ from statefun.kafka_egress_pb2 import KafkaProducerRecord
 
 from .._calls.clients import CLIENT
 from .._classes.parameters import REQUEST
+from .._questions.selection import LIST_TYPE
 from .._values.typed import KAFKA_RECORD, NOTHING_AT
 from ._module import Module
 from ._routing import default_topic
@@ -78,7 +79,7 @@ def check_result(result: Any, module: Module | None) -> None:
     for sent in [*result.outgoing_messages, *timers]:
         function = f"{sent.target.namespace}/{sent.target.type}"
         _check_address(function, sent.target.id)
-        if module and function != CLIENT and not module.endpoint(function):
+        if module and function not in (CLIENT, LIST_TYPE) and not module.endpoint(function):
             raise ValueError(f"unknown function type `{function}`: no endpoint in module.yaml serves it")
     for sent in result.outgoing_egresses:
         egress = f"{sent.egress_namespace}/{sent.egress_type}"

@@ -259,7 +259,7 @@ class Recipes(unittest.TestCase):
         )
 
     def test_a_motion_switches_the_light_on_until_it_is_ten_seconds_old(self) -> None:
-        for age, expected in [(9, [{"state": "ON"}, True]), (10, [])]:
+        for age, expected in [(10, [{"state": "ON"}, True]), (10.01, [])]:
             harness = harness_of("A motion light")
             received = harness.now
             harness.advance(age)

@@ -155,8 +155,8 @@ class CleanUps(unittest.TestCase):
         self.assertTrue(site.state("site/bike", "b", "is_free"))
 
     def test_a_status_that_clients_would_repeat_is_a_mistake(self) -> None:
-        with self.assertRaisesRegex(ValueError, "from 400 to 499, not 503"):
-            Refuse("busy", status=503)
+        with self.assertRaisesRegex(ValueError, "from 400 to 499, or 503, not 500"):
+            Refuse("busy", status=500)
 
 
 class MistypedRequests(unittest.TestCase):

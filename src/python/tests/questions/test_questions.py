@@ -293,7 +293,7 @@ class Forms(unittest.TestCase):
         shop = Shop(("def pay(", asking))
         shop.request("/shop/order/o/buy")
         effects = shop.answer("bank", Failed("refused", True, 400, "internals"))
-        self.assertEqual([(type, value) for type, _, value in effects.messages], [("fogfun/http", b"")])
+        self.assertEqual([(type, value) for type, _, value in effects.messages], [("fogfun/http", b"final")])
 
     def test_a_reject_in_a_continuation_does_not_claim_to_have_undone_the_asked_method(self) -> None:
         relay = """def relay(self, count: int):

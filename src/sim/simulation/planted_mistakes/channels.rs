@@ -45,6 +45,7 @@ impl ChannelMistakes {
                 ChannelItem::Credit(_)
                 | ChannelItem::IdQuery(_)
                 | ChannelItem::IdPage(_)
+                | ChannelItem::Scan(_)
                 | ChannelItem::Post(_)
                 | ChannelItem::SessionUpdate(_)
                 | ChannelItem::Move(_)

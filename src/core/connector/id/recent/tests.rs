@@ -6,8 +6,14 @@ fn record(id: &str, payload_hash: u64) -> RecordHashes {
 }
 
 fn record_with_arguments(id: &str, payload_hash: u64, arguments_hash: Option<u64>) -> RecordHashes {
-    let key =
-        DeduplicationKey { scope: Vec::new(), id: id.into(), payload_hash, arguments_hash, remembered: 2 };
+    let key = DeduplicationKey {
+        scope: Vec::new(),
+        id: id.into(),
+        payload_hash,
+        former_payload_hash: None,
+        arguments_hash,
+        remembered: 2,
+    };
     RecordHashes::new(&key)
 }
 
