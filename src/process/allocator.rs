@@ -22,8 +22,8 @@ pub fn return_large_buffers() {
     #[expect(unsafe_code, reason = "the crate has only the C interface")]
     // SAFETY: mi_option_set takes no pointers, and this setting does not affect existing allocations.
     unsafe {
-        // By default, mimalloc keeps free pages for 1,000 ms, in which the buffers of several folds add up.
-        libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 10);
+        // By default, mimalloc keeps free pages for 1,000 ms. Even within 10 ms, freed buffers add up.
+        libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 0);
     }
 }
 
