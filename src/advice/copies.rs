@@ -29,6 +29,10 @@ pub struct ReplicaSummary {
     /// What the board's helper processes (`--compute`) are doing, in words. `None` if the board is
     /// unreachable, or no helper processes are used.
     pub computes: Option<String>,
+    /// The URL of the board's live page, unless it serves that only on its own machine.
+    pub page: Option<String>,
+    /// Whether the board's journal has calls.
+    pub has_calls: bool,
 }
 
 /// Returns one entry per voter, and none outside a cluster.
@@ -52,6 +56,8 @@ pub fn copies(node: &HostStatus) -> Vec<ReplicaSummary> {
             away_ms: board.away_ms,
             heard_by: board.heard_by.clone().unwrap_or_default(),
             version: board.version.clone(),
+            page: board.page.clone(),
+            has_calls: board.has_calls,
             computes: board.away_ms.is_none().then(|| share(board, active)).flatten(),
         }
     };

@@ -81,6 +81,9 @@ pub struct Problem {
     /// The end of `text`, if it only names a line of code or an endpoint.
     #[serde(skip)]
     pub detail: Option<String>,
+    /// The lines of an error, such as a traceback, which `text` has only in one line behind a colon.
+    #[serde(skip)]
+    pub printed: Option<String>,
     /// What to do, in whole sentences.
     pub advice: &'static str,
     /// When the problem began, in Unix milliseconds, if that is known.
@@ -102,6 +105,7 @@ impl Problem {
             kind,
             text,
             detail: None,
+            printed: None,
             advice,
             halts: false,
             since_ms: None,
@@ -118,6 +122,10 @@ impl Problem {
 
     /// Returns the text without its detail.
     pub fn headline(&self) -> &str {
+        if let Some((headline, _)) = self.text.split_once(": ").filter(|_| self.printed.is_some()) {
+            return headline;
+        }
+
         let headline = self.detail.as_ref().and_then(|detail| self.text.strip_suffix(detail));
         headline.map_or(&self.text, str::trim_end)
     }
@@ -479,6 +487,7 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
         halts,
         text: followed_by(summary, &short_with_remedy(&cause)),
         detail: None,
+        printed: None,
         advice: match (halts, is_function) {
             (true, _) if has_expired => {
                 "The node is not accepting messages until there are fewer dead letters. Fix the cause, and \

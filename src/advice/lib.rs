@@ -8,6 +8,7 @@
 fogfun_core::tiny_limits_in_tests!();
 
 pub mod copies;
+pub mod declared_fields;
 pub mod health;
 pub mod health_check;
 pub mod methods;
@@ -15,6 +16,7 @@ pub mod metrics;
 pub mod probes;
 pub mod processes;
 pub mod referral;
+pub mod rows;
 pub mod session_problems;
 pub mod sites;
 pub mod table;

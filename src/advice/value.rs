@@ -29,7 +29,8 @@ pub fn shown(value: &AdminValue) -> Value {
     }
     if let Some(words) = ended::text(&value.typename, &bytes, &utc) {
         shown["call"] = words.into();
-        shown["call_parts"] = parts_with_times(&value.typename, &bytes).into();
+        shown["call_parts"] =
+            parts_with_times(|time| ended::text(&value.typename, &bytes, time).unwrap_or_default()).into();
     }
     if let Some(words) = questions::text(&value.typename, &bytes) {
         shown["call"] = words.into();
@@ -47,16 +48,16 @@ pub fn shown(value: &AdminValue) -> Value {
     shown
 }
 
-/// Describes windows or ended objects in parts: texts, and between them times in Unix milliseconds. A browser
-/// writes those in its own zone.
-fn parts_with_times(typename: &str, bytes: &[u8]) -> Option<Vec<Value>> {
+/// Splits the words for windows or ended objects into parts: strings, and between them times in Unix
+/// milliseconds. A browser writes those in its own zone.
+pub fn parts_with_times(describe: impl FnOnce(&dyn Fn(u64) -> String) -> String) -> Vec<Value> {
     // The description contains no NUL of its own, because it quotes values as JSON.
-    let words = ended::text(typename, bytes, &|ms| format!("\0{ms}\0"))?;
+    let words = describe(&|ms| format!("\0{ms}\0"));
     let part = |(position, part): (usize, &str)| match part.parse::<u64>() {
         Ok(ms) if position % 2 == 1 => Value::from(ms),
         _ => Value::from(part),
     };
-    Some(words.split('\0').enumerate().map(part).collect())
+    words.split('\0').enumerate().map(part).collect()
 }
 
 /// Returns the type's name if the value is the `null` of a custom type, such as a unit struct in Rust.

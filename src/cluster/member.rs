@@ -433,6 +433,7 @@ impl Member {
             row.folded = status.folded;
             row.checkpoint = status.checkpoint;
             row.is_log_damaged = status.is_log_damaged.then_some(true);
+            row.has_calls = row.has_calls.or((status.leader == Some(self.own)).then_some(true));
             row.leads_in = (row.has_ports() && status.leader == Some(self.own)).then_some(status.term);
             row.given_up = store.and_then(|store| store.given_up);
             row.faults = faults::detect(now, store, status);

@@ -130,6 +130,12 @@ pub struct PeerInfo {
     /// The free space on the board's disk, rounded down so that it changes rarely. `None` if it is unknown.
     #[n(34)]
     pub free_bytes: Option<u64>,
+    /// The address at which the board serves its live page.
+    #[n(35)]
+    pub page: Option<SocketAddr>,
+    /// Set if the board's journal has calls, because the board is active or has been.
+    #[n(36)]
+    pub has_calls: Option<bool>,
 }
 
 impl PeerInfo {

@@ -5,18 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::CallEntry;
+use fogfun_core::admin::{CallEntry, ended};
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::journal::causes::{CAUSES_MAX, Cause};
 use fogfun_core::journal::{JournalEntry, JournalEvent, RecordedCall};
-use fogfun_core::state::key::CONNECTOR_TYPE;
 use fogfun_core::state::value::CallId;
-use fogfun_core::value::Address;
 use fogfun_core::value::question::ANSWER_TYPENAME;
 
 use super::block::{Block, COMMIT_MS_MAX};
-
-/// The longest chain of causes for one call. A timer that sets itself again would make the chain endless.
-const CAUSES_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct CauseSearch {
@@ -55,6 +51,13 @@ impl CauseSearch {
         };
         let chains = self.wanted.remove(&(*id, call.address.id().to_owned())).unwrap_or_default();
 
+        // An ended object passes a marker after each of its last methods. Those would hide the record that
+        // has ended it.
+        if call.messages.iter().all(|message| ended::is_marker(&message.value)) {
+            self.add(call, chains);
+            return Vec::new();
+        }
+
         let longer = chains.iter().map(|chain| CauseChain { causes: chain.causes + 1, ..*chain });
         self.add(call, longer.filter(|chain| chain.causes < CAUSES_MAX).collect());
         chains
@@ -68,10 +71,10 @@ impl CauseSearch {
     fn add(&mut self, call: &RecordedCall, chains: Vec<CauseChain>) {
         // Nothing says which message of a batch has caused an effect.
         let [message] = &call.messages[..] else { return };
-        let Some(id) = message.cause.filter(|_| !chains.is_empty()) else { return };
-
-        let is_function = |caller: &&Address| ![REPLY_TYPE, CONNECTOR_TYPE].contains(caller.function_type());
-        let sender = message.caller.as_ref().filter(is_function).unwrap_or(&call.address);
+        let Some(Cause { id, sender }) = Cause::new(&call.address, message) else { return };
+        if chains.is_empty() {
+            return;
+        }
 
         // An answer that no recorded call has sent, such as a failure's, is caused by the call that asked.
         if message.value.typename == ANSWER_TYPENAME && sender.id() != call.address.id() {
@@ -81,10 +84,13 @@ impl CauseSearch {
     }
 }
 
-/// Whether the chain of a call's causes has ended before it reached a record, a request or its limit.
-pub(super) fn has_unknown_cause(call: &CallEntry) -> bool {
+/// Notes why the chain of a call's causes has ended, if it has not reached a record or a request.
+pub(super) fn mark_cut_chain(call: &mut CallEntry) {
     let is_of_function = |caller: &String| !caller.starts_with(&format!("{REPLY_TYPE}/"));
     let first = call.causes.last().unwrap_or(call);
     let ends_at_batch = !call.causes.is_empty() && first.batch_size.is_some();
-    call.causes.len() < CAUSES_MAX && (ends_at_batch || first.caller.as_ref().is_some_and(is_of_function))
+    let is_cut = ends_at_batch || first.caller.as_ref().is_some_and(is_of_function);
+
+    call.has_more_causes = is_cut && call.causes.len() >= CAUSES_MAX;
+    call.has_unknown_cause = is_cut && !call.has_more_causes;
 }

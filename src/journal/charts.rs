@@ -4,10 +4,12 @@
 //! A chart has a point wherever the value changes: by a write, by an expiry, or by the removal of the object.
 //! A field that is not stored has its default, as long as its object exists. All charts end at the newest
 //! call, or at a later expiry. They begin at the oldest call, with the values of the writes before it, or
-//! else of the baseline.
+//! else of the baseline. So does each section after a gap, because the gap may hide any write. A state whose
+//! value is unknown there has no line.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fogfun_advice::declared_fields::DeclaredField;
 use fogfun_core::admin::objects::Kind;
 use fogfun_core::admin::{AdminValue, IdCalls, Point, Series, Step, Steps, ended};
 use fogfun_core::function::effects::StateValue;
@@ -17,7 +19,6 @@ use fogfun_core::journal::{
 use fogfun_core::value::{Builtin, Value as _};
 
 use super::chart_line::{ChartLine, ChartPoint, ChartValue};
-use super::declared_fields::DeclaredField;
 use super::gaps::GapCollector;
 
 /// The most charts in a reply. Full ones take about 1 MiB together, as the listed calls do.
@@ -36,6 +37,8 @@ pub(super) struct ChartBuilder {
     stored_ms: Option<u64>,
     /// The runtime time up to which the journal has all writes of the states that are not in `states` yet.
     known_until_ms: u64,
+    /// The time of the first call after the oldest gap so far.
+    resumed_ms: Option<u64>,
     states: Vec<ChartedState>,
     uncharted: BTreeSet<String>,
     gaps: GapCollector,
@@ -71,6 +74,10 @@ struct ChartedState {
     was_absent: bool,
     /// The next older write has expired if its expiry is not after this runtime time.
     absent_at_ms: u64,
+    /// Whether a gap lies between the line so far and the next older write.
+    follows_gap: bool,
+    /// The time after a gap from which the value is unknown. It becomes a point if an older one follows.
+    unknown_since_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -98,19 +105,32 @@ impl ChartBuilder {
             beginning: None,
             stored_ms: None,
             known_until_ms: until_runtime_ms,
+            resumed_ms: None,
             states: Vec::new(),
             uncharted: BTreeSet::new(),
             gaps: GapCollector::default(),
         }
     }
 
-    /// Handles a gap in the journal, which may hide a call that has renewed a state.
-    pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap) {
+    /// Handles a gap in the journal, which may hide a call that has changed or renewed a state.
+    pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, fields: &[DeclaredField]) {
+        self.begin_section(fields);
         self.known_until_ms = 0;
         self.gaps.add(from_unix_ms, gap, 0);
-        if let Some(beginning) = &mut self.beginning {
-            beginning.is_complete = true;
+    }
+
+    /// Gives each chart its value at the oldest call so far, which follows a gap or is the oldest of all.
+    fn begin_section(&mut self, fields: &[DeclaredField]) {
+        let Some(beginning) = self.beginning.take() else { return };
+        self.add_first_values(&beginning, fields);
+
+        for state in &mut self.states {
+            let field = fields.iter().find(|field| field.state == state.name);
+            let default = beginning.exists.then(|| state.kind.value_of(field, None));
+            state.begin_section(beginning.time, default);
         }
+        self.resumed_ms = Some(beginning.time.unix_ms);
+        self.stored_ms = None;
     }
 
     pub(super) fn lacks_first_values(&self) -> bool {
@@ -141,6 +161,10 @@ impl ChartBuilder {
 
     /// Adds the next older call. `fields` are those of its class.
     pub(super) fn add(&mut self, entry: &JournalEntry, call: &RecordedCall, fields: &[DeclaredField]) {
+        if call.omitted_effects.is_some() {
+            return;
+        }
+
         self.newest_ms.get_or_insert(entry.unix_ms);
         let time = EntryTime { unix_ms: entry.unix_ms, runtime_ms: entry.runtime_ms() };
         self.beginning = Some(ChartBeginning {
@@ -214,6 +238,8 @@ impl ChartBuilder {
             earlier_since_ms: None,
             was_absent: false,
             absent_at_ms: self.known_until_ms,
+            follows_gap: self.resumed_ms.is_some(),
+            unknown_since_ms: self.resumed_ms,
         });
         self.states.last_mut()
     }
@@ -247,16 +273,9 @@ impl ChartBuilder {
 
     /// Puts the charts into the reply.
     pub(super) fn finish(mut self, fields: &[DeclaredField], found: &mut IdCalls) {
-        let mut oldest_ms = 0;
-        if let Some(beginning) = self.beginning.take() {
-            oldest_ms = beginning.time.unix_ms;
-            self.add_first_values(&beginning, fields);
-        }
+        self.begin_section(fields);
 
-        for ChartedState { name, kind, mut line, earlier, earlier_since_ms, .. } in self.states {
-            if let Some(value) = earlier {
-                line.add(ChartPoint { unix_ms: earlier_since_ms.unwrap_or(oldest_ms), value });
-            }
+        for ChartedState { name, kind, line, .. } in self.states {
             let points = line.finish().into_iter();
             match kind {
                 ChartKind::Number => {
@@ -294,17 +313,47 @@ impl ChartedState {
     /// `end_ms`, unless its newest change is later.
     fn add_change(&mut self, point: ChartPoint, before: Option<ChartValue>, end_ms: u64) {
         if self.line.oldest().is_none() {
-            self.line.add(ChartPoint { unix_ms: end_ms.max(point.unix_ms), value: point.value.clone() });
+            let value =
+                if self.unknown_since_ms.is_some() { ChartValue::Absent } else { point.value.clone() };
+            self.line.add(ChartPoint { unix_ms: end_ms.max(point.unix_ms), value });
         }
 
-        // If the next write kept another value than this one, the journal has missed the switch between them.
-        let next_write_kept = self.line.oldest().filter(|next| self.earlier.as_ref() == Some(&next.value));
-        let precedes_unrecorded_switch = next_write_kept.is_some_and(|next| next.value != point.value);
+        self.add_point(point);
+        self.earlier = before;
+        self.follows_gap = false;
+    }
+
+    fn add_point(&mut self, point: ChartPoint) {
+        if let Some(unix_ms) = self.unknown_since_ms.take() {
+            self.line.add(ChartPoint { unix_ms, value: ChartValue::Absent });
+        }
+
+        // The journal has missed the switch if it lies in a gap, or if the next write kept another value.
+        let is_unrecorded =
+            |next: &ChartPoint| self.follows_gap || self.earlier.as_ref() == Some(&next.value);
+        let precedes_unrecorded_switch =
+            self.line.oldest().is_some_and(|next| next.value != point.value && is_unrecorded(next));
         self.line.add(point);
         if precedes_unrecorded_switch {
             self.line.mark_last_seen();
         }
-        self.earlier = before;
+    }
+
+    /// Adds the value at the first call of a section. `default` is that of a state which is known not to be
+    /// stored.
+    fn begin_section(&mut self, time: EntryTime, default: Option<ChartValue>) {
+        let first = if self.follows_gap { default } else { self.earlier.take() };
+        let unix_ms = self.earlier_since_ms.take().unwrap_or(time.unix_ms);
+        if let Some(value) = first {
+            self.add_point(ChartPoint { unix_ms, value });
+        }
+        if self.line.oldest().is_some_and(|oldest| oldest.unix_ms > time.unix_ms) {
+            self.unknown_since_ms = Some(time.unix_ms);
+        }
+
+        self.follows_gap = true;
+        self.was_absent = false;
+        self.absent_at_ms = self.absent_at_ms.min(time.runtime_ms);
     }
 }
 

@@ -68,7 +68,7 @@ impl ExpirySearch {
     /// call nor any older one.
     pub(super) fn take(&mut self, entry: &JournalEntry, is_early: bool) {
         match &entry.event {
-            JournalEvent::Call(call) if call.refusal.is_none() => {
+            JournalEvent::Call(call) if call.refusal.is_none() && call.omitted_effects.is_none() => {
                 self.progress =
                     if is_early { SearchProgress::BeforeWanted } else { SearchProgress::AmongWanted };
                 for effect in call.effects().iter().rev() {

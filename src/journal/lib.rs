@@ -17,12 +17,12 @@ fogfun_core::tiny_limits_in_tests!();
 
 mod block;
 mod budget;
+mod cause_keeper;
 mod causes;
 mod changes;
 mod chart_line;
 mod charts;
 mod clock;
-mod declared_fields;
 pub mod excerpt;
 mod expiries;
 mod fields;
@@ -31,12 +31,14 @@ mod gaps;
 pub mod recording;
 mod search;
 mod shown_call;
+mod text_search;
 mod timeline;
 mod tracebacks;
 mod writer;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -82,6 +84,8 @@ struct JournalState {
     timeline: Mutex<SectionIndex>,
     /// Counts the searches that run or wait: each holds a clone of this `Arc`.
     searches: Arc<()>,
+    /// The Unix time back to which the running search has read the journal, or 0.
+    search_reached_ms: Arc<AtomicU64>,
 }
 
 impl Journal {
@@ -95,6 +99,7 @@ impl Journal {
             has_thread: OnceLock::new(),
             timeline: Mutex::default(),
             searches: Arc::default(),
+            search_reached_ms: Arc::default(),
         }))
     }
 
@@ -130,6 +135,16 @@ impl Journal {
     /// Returns the journal's status; `None` unless this board is the active one.
     pub fn status(&self) -> Option<JournalStatus> {
         self.0.writer.status()
+    }
+
+    /// The Unix time back to which the running search has read the journal.
+    pub fn search_reached_ms(&self) -> Option<u64> {
+        Some(self.0.search_reached_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
+    }
+
+    /// Whether this board has stored calls.
+    pub fn has_files(&self) -> bool {
+        JournalDirectory::new(&self.0.data).list().is_ok_and(|files| !files.is_empty())
     }
 
     /// Sends the workers' reply to an admin request. If the request concerns the journal, another thread
@@ -183,7 +198,7 @@ impl Journal {
 
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
-        let search = search.with_declared_fields(&self.0.data);
+        let search = search.with_declared_fields(&self.0.data).with_progress(&self.0.search_reached_ms);
         let files = JournalDirectory::new(&self.0.data);
         // Memory is read before the files, so a block that is written in between is found at least once.
         let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
@@ -193,6 +208,7 @@ impl Journal {
             }
             listed => {
                 let calls = search.run(in_memory, &listed.unwrap_or_default(), &mut timeline, is_abandoned);
+                self.0.search_reached_ms.store(0, Ordering::Relaxed);
                 AdminReply::Why(Box::new(calls))
             }
         }

@@ -1,20 +1,28 @@
 //! Answers `why`: reads the journal backwards, collects the matching calls, and follows them to their causes.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use fogfun_advice::declared_fields::DeclaredFields;
+use fogfun_advice::rows::expiry_line;
+use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
-use fogfun_core::journal::{JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedOutcome};
+use fogfun_core::journal::{
+    EntryOutline, JournalEntry, JournalEvent, JournalGap, RecordedCall, RecordedOutcome,
+};
 use fogfun_core::value::Address;
+use fogfun_disk::files::read_generated;
 
 use super::block::{Block, BlockHeader, COMMIT_MS_MAX};
-use super::causes::{CauseSearch, has_unknown_cause};
+use super::causes::{CauseSearch, mark_cut_chain};
 use super::changes::changes_state;
 use super::charts::ChartBuilder;
-use super::declared_fields::DeclaredFields;
 use super::expiries::ExpirySearch;
 use super::files::JournalFile;
 use super::gaps::GapCollector;
-use super::shown_call::{CallFormatter, has_text, is_named, searched};
+use super::shown_call::CallFormatter;
+use super::text_search::TextSearch;
 use super::timeline::{ContinuousSection, IN_MEMORY, QueriedTimeRanges, SectionIndex};
 use super::tracebacks::TracebackSearch;
 
@@ -28,7 +36,10 @@ pub(super) struct Search {
     function_types: Vec<String>,
     id: Option<String>,
     query: CallQuery,
+    text: Option<TextSearch>,
     declared_fields: DeclaredFields,
+    /// The Unix time back to which the search has read the journal.
+    reached_ms: Arc<AtomicU64>,
     now_unix_ms: u64,
     found: IdCalls,
     shown: CallFormatter,
@@ -53,11 +64,10 @@ impl Search {
     pub(super) fn new(
         function_type: Option<String>,
         id: Option<String>,
-        mut query: CallQuery,
+        query: CallQuery,
         found: IdCalls,
         now_unix_ms: u64,
     ) -> Self {
-        query.text = query.text.as_deref().map(searched);
         let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(now_unix_ms);
         // A query for a single call is a poll for new calls. It does not look for expired states, because
         // that would require reading back to the id's previous call.
@@ -74,8 +84,10 @@ impl Search {
                 .then(|| ExpirySearch::new(found.now_ms)),
             function_types: Vec::from_iter(function_type),
             id,
+            text: query.text.as_deref().map(|text| TextSearch::new(text, &DeclaredFields::default())),
             query,
             declared_fields: DeclaredFields::default(),
+            reached_ms: Arc::default(),
             now_unix_ms,
             found,
             gaps: GapCollector::default(),
@@ -101,9 +113,16 @@ impl Search {
     /// Reads the fields that the application in the data directory `data` declares, if the query needs them.
     pub(super) fn with_declared_fields(mut self, data: &Path) -> Self {
         if self.query.text.is_some() || self.query.last_change_of.is_some() || self.charts.is_some() {
-            self.declared_fields = DeclaredFields::read(data);
+            let json = read_generated(&data.join(Declarations::FILE_NAME)).unwrap_or_default();
+            self.declared_fields = DeclaredFields::new(&Declarations::parse(&json));
+            self.text = self.query.text.as_deref().map(|text| TextSearch::new(text, &self.declared_fields));
         }
         self
+    }
+
+    /// Keeps in `reached_ms` the Unix time back to which the search has read the journal.
+    pub(super) fn with_progress(self, reached_ms: &Arc<AtomicU64>) -> Self {
+        Self { reached_ms: Arc::clone(reached_ms), ..self }
     }
 
     /// Searches the blocks in memory and then the files, newest first. `in_memory` is empty unless the board
@@ -181,20 +200,21 @@ impl Search {
             charts.finish(self.declared_fields.of_type(present_type(&self.function_types)), &mut found);
         }
         found.gaps = gaps.found;
-        for call in &mut found.calls {
-            call.has_unknown_cause = has_unknown_cause(call);
-        }
+        found.calls.iter_mut().for_each(mark_cut_chain);
         let span = query.since_unix_ms.unwrap_or(0)..=query.until_unix_ms.unwrap_or(u64::MAX);
         for expiry in expiries.map(|it| it.found).unwrap_or_default() {
-            let has_text =
-                |text: &String| searched(&format!("{} has expired", expiry.state.name)).contains(text);
+            let expiry = shown.expiry(expiry);
+            let field = self.declared_fields.find(present_type(&self.function_types), &expiry.name);
+            let has_text = |text: &TextSearch| {
+                [None, field].into_iter().any(|field| text.is_in(&expiry_line(&expiry, field).text()))
+            };
             if span.contains(&expiry.unix_ms)
-                && left_out_ms.is_none_or(|left_out_ms| expiry.runtime_ms > left_out_ms)
-                && query.until_runtime_ms.is_none_or(|until_ms| expiry.runtime_ms <= until_ms)
-                && query.text.as_ref().is_none_or(has_text)
-                && query.last_change_of.as_ref().is_none_or(|name| *name == expiry.state.name)
+                && left_out_ms.is_none_or(|left_out_ms| expiry.at_ms > left_out_ms)
+                && query.until_runtime_ms.is_none_or(|until_ms| expiry.at_ms <= until_ms)
+                && self.text.as_ref().is_none_or(has_text)
+                && query.last_change_of.as_ref().is_none_or(|name| *name == expiry.name)
             {
-                found.expired.push(shown.expiry(expiry));
+                found.expired.push(expiry);
             }
         }
         if id.is_some() {
@@ -247,6 +267,7 @@ impl Search {
     }
 
     fn read(&mut self, block: &Block, wanted: &QueriedTimeRanges) {
+        self.reached_ms.store(block.head.until_unix_ms, Ordering::Relaxed);
         self.pass(block.head, block.head, wanted);
         let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
@@ -258,38 +279,80 @@ impl Search {
             return;
         }
 
-        let entries = block.sorted_entries();
+        let body = block.unpacked();
+        let Some(outlines) = body.as_deref().and_then(sorted_outlines) else {
+            self.take(&block.lost(), &[], wanted);
+            return;
+        };
+
+        let listed = self.take_needed(block, &outlines, wanted);
+        if listed.iter().any(Option::is_some) || self.causes.needs(block) || self.tracebacks.needs(block) {
+            let entries: Vec<_> = outlines.iter().map(|(_, encoded)| block.decode_entry(encoded)).collect();
+            self.follow(&entries, &listed, later_block);
+        }
+        if let Some((newest, _)) = outlines.last().filter(|(newest, _)| newest.runtime_us > 0) {
+            self.causes.pass(newest.runtime_us / 1000);
+            self.tracebacks.pass(newest.runtime_us / 1000);
+        }
+    }
+
+    /// Decodes and takes those entries that may concern the query. Returns for each entry the position of its
+    /// call in the results, if it is listed.
+    fn take_needed(
+        &mut self,
+        block: &Block,
+        outlines: &[(EntryOutline<'_>, &[u8])],
+        wanted: &QueriedTimeRanges,
+    ) -> Vec<Option<usize>> {
         // If a call's time is far from that of its block, the wall clock was set between the call and its
         // commit.
         let BlockHeader { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
-        for (index, entry) in entries.iter().enumerate().rev() {
-            let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
-            let listed = self.take(entry, if is_displaced { &QueriedTimeRanges::ALL } else { wanted });
+
+        let mut listed = vec![None; outlines.len()];
+        for ((outline, encoded), position) in outlines.iter().zip(&mut listed).rev() {
+            if self.needs(outline, encoded) {
+                let is_displaced = !usual.contains(&outline.unix_ms) && wanted.contains(from_unix_ms);
+                let wanted = if is_displaced { &QueriedTimeRanges::ALL } else { wanted };
+                *position = self.take(&block.decode_entry(encoded), encoded, wanted);
+            }
+        }
+        listed
+    }
+
+    fn needs(&self, outline: &EntryOutline<'_>, encoded: &[u8]) -> bool {
+        let Some((function_type, id)) = outline.address().filter(|_| !outline.is_gap()) else { return true };
+        match &self.id {
+            _ if !self.asks_for_type(|name| name == function_type) => false,
+            // Charts and expiries need each entry of their id.
+            Some(wanted) => wanted == id,
+            None => self.wants_calls() && self.text.as_ref().is_none_or(|text| text.may_be_in(encoded)),
+        }
+    }
+
+    /// Looks among a block's sorted entries for the causes and the tracebacks of the listed calls.
+    fn follow(&mut self, entries: &[JournalEntry], listed: &[Option<usize>], later_block: Option<Block>) {
+        for (index, (entry, listed)) in entries.iter().zip(listed).enumerate().rev() {
             if let Some((position, call)) = listed.zip(shown_call(entry)) {
                 self.found.calls[position].rank = rank(entry, &entries[index + 1..]);
                 self.causes.add_listed(call, position);
             }
-            if let Some((traceback, positions)) = self.tracebacks.take(entry, listed) {
+            if let Some((traceback, positions)) = self.tracebacks.take(entry, *listed) {
                 self.add_traceback(traceback, &positions);
             }
         }
 
-        self.add_causes(&entries);
+        self.add_causes(entries);
         if let Some(later) = later_block.filter(|later| self.causes.needs(later)) {
             // A chain may go back and forth between the two blocks.
-            let mut both = [entries.clone(), later.entries()].concat();
+            let mut both = [entries, &later.entries()].concat();
             both.sort_by_key(|entry| entry.runtime_us);
             self.add_causes(&both);
-        }
-        if let Some(newest) = entries.last().filter(|newest| newest.runtime_us > 0) {
-            self.causes.pass(newest.runtime_ms());
-            self.tracebacks.pass(newest.runtime_ms());
         }
     }
 
     /// Returns the position of the entry's call in the results, if it is listed.
-    fn take(&mut self, entry: &JournalEntry, wanted: &QueriedTimeRanges) -> Option<usize> {
+    fn take(&mut self, entry: &JournalEntry, encoded: &[u8], wanted: &QueriedTimeRanges) -> Option<usize> {
         let mut position = None;
         if let JournalEvent::Gap(gap) = &entry.event {
             self.take_gap(entry.unix_ms, gap, wanted);
@@ -297,7 +360,7 @@ impl Search {
             && self.wants_calls()
             && wanted.contains(entry.unix_ms)
         {
-            position = self.add_if_wanted(entry, call);
+            position = self.add_if_wanted(entry, call, encoded);
         } else if entry.address().is_some_and(|address| self.is_asked(address))
             && let Some(charts) = &mut self.charts
         {
@@ -330,7 +393,11 @@ impl Search {
             expiries.on_gap();
         }
         if let Some(charts) = &mut self.charts {
-            charts.add_gap(from_unix_ms, gap);
+            charts.add_gap(
+                from_unix_ms,
+                gap,
+                self.declared_fields.of_type(present_type(&self.function_types)),
+            );
         }
     }
 
@@ -345,7 +412,7 @@ impl Search {
 
     /// Adds a call to the results if it matches the query and the reply has room. Returns its position in
     /// them.
-    fn add_if_wanted(&mut self, entry: &JournalEntry, call: &RecordedCall) -> Option<usize> {
+    fn add_if_wanted(&mut self, entry: &JournalEntry, call: &RecordedCall, encoded: &[u8]) -> Option<usize> {
         let is_early_enough =
             self.query.until_runtime_ms.is_none_or(|until_ms| entry.runtime_ms() <= until_ms);
         if !(is_early_enough && self.is_asked(&call.address)) {
@@ -354,7 +421,7 @@ impl Search {
         if let Some(charts) = &mut self.charts {
             charts.add(entry, call, self.declared_fields.of_type(present_type(&self.function_types)));
         }
-        if self.found.has_more || !self.matches(call) {
+        if self.found.has_more || !self.matches(entry, call, encoded) {
             return None;
         }
 
@@ -371,16 +438,16 @@ impl Search {
         Some(position)
     }
 
-    fn matches(&self, call: &RecordedCall) -> bool {
+    fn matches(&self, entry: &JournalEntry, call: &RecordedCall, encoded: &[u8]) -> bool {
         let changes = |name: &String| {
             let declared = self.declared_fields.find(present_type(&self.function_types), name);
             changes_state(call, name, declared.and_then(|declared| declared.default.as_ref()))
         };
-        let is_found = |text: &String| {
-            has_text(call, text, &self.declared_fields) || self.id.is_none() && is_named(&call.address, text)
+        let is_found = |text: &TextSearch| {
+            text.is_in_call(entry, call, encoded, &self.declared_fields)
+                || self.id.is_none() && text.names(&call.address)
         };
-        self.query.last_change_of.as_ref().is_none_or(changes)
-            && self.query.text.as_ref().is_none_or(is_found)
+        self.query.last_change_of.as_ref().is_none_or(changes) && self.text.as_ref().is_none_or(is_found)
     }
 
     /// Lists no call, gap or expiry that is older than `entry`.
@@ -420,6 +487,14 @@ impl Search {
             self.found.calls[position].causes.push(cause);
         }
     }
+}
+
+/// Returns the outline and the bytes of each entry in the order of their runtime times, or `None` if the body
+/// is damaged.
+fn sorted_outlines(body: &[u8]) -> Option<Vec<(EntryOutline<'_>, &[u8])>> {
+    let mut outlines: Vec<_> = EntryOutline::of_each(body).collect::<Option<_>>()?;
+    outlines.sort_by_key(|(outline, _)| outline.runtime_us);
+    Some(outlines)
 }
 
 /// Returns the entry's call, unless it only notes that a message became a dead letter. The failed attempt

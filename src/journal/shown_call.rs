@@ -17,10 +17,9 @@ use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::topic_records;
-use fogfun_core::value::{Address, Builtin, TypedValue};
+use fogfun_core::value::{Builtin, TypedValue};
 
-use super::changes::{is_change, is_same};
-use super::declared_fields::{DeclaredField, DeclaredFields};
+use super::changes::is_same;
 use super::expiries::StateExpiry;
 use super::fields;
 
@@ -30,6 +29,7 @@ const SHOWN_MAX: usize = EARLIER_VALUES_MAX;
 /// The approximate bytes that a value adds to a reply, on top of its content.
 const VALUE_OVERHEAD_BYTES: usize = 100;
 
+#[derive(Default)]
 pub(super) struct CallFormatter {
     /// Whether long values are shown in full instead of being truncated.
     pub(super) is_whole: bool,
@@ -50,6 +50,7 @@ impl CallFormatter {
         }
         shown.skipped = call.skipped.as_deref().map(|reason| AdminValue::beginning(reason).to_owned());
         shown.unread = call.unread.as_deref().map(|reason| AdminValue::beginning(reason).to_owned());
+        shown.left_out = call.omitted_effects.unwrap_or(0);
         for effect in call.effects() {
             self.add(effect, &mut shown);
         }
@@ -165,7 +166,7 @@ impl CallFormatter {
     }
 }
 
-fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
+pub(super) fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
     match before.zip(after) {
         Some((before, after))
             if ![
@@ -187,81 +188,11 @@ fn field_bytes(FieldChange { path, before, after }: &FieldChange) -> usize {
     path.len() + before.iter().chain(after).map(String::len).sum::<usize>()
 }
 
-/// Normalises a text for searching (lower case, without whitespace and the signs around names and values),
-/// so that text copied from `why` or the page matches however a device formats its JSON.
-pub(super) fn searched(text: &str) -> String {
-    text.to_lowercase().replace([' ', '\n', '\r', '\t', '"', ':', '=', '{', '}', '(', ')'], "")
-}
-
-/// Whether `wanted`, which has been passed through [`searched`], is the address with or without its
-/// namespace.
-pub(super) fn is_named(address: &Address, wanted: &str) -> bool {
-    let whole = searched(&address.to_string());
-    whole == wanted || whole.split_once('/').is_some_and(|(_, short)| short == wanted)
-}
-
-/// Whether a line that `why` shows for the call contains `wanted`, which has been passed through
-/// [`searched`]. A change of a field also matches in the words of the page.
-pub(super) fn has_text(call: &RecordedCall, wanted: &str, declared_fields: &DeclaredFields) -> bool {
-    let is_in = |name: &str, text: &str| searched(&format!("{name}: {text}")).contains(wanted);
-    let is_in_value = |name: &str, value: &TypedValue| is_in(name, &text_of(&value.typename, value.bytes()));
-    let is_in_message = |message: &Envelope| {
-        let tick = message.schedule().map(|name| format!("tick of {name}"));
-        let topic = message.topic().or(tick.as_deref()).unwrap_or_default();
-        let text = text_of(&message.value.typename, message.value.bytes());
-        is_in(topic, &text)
-            || method_of(message).is_some_and(|method| is_in(topic, &format!("{method}({text})")))
-    };
-
-    // Match a state's new value, or `before → after`. Matching the old value alone would also find the call
-    // after the wanted one.
-    let is_in_change = |name: &str, before: Option<&str>, after: Option<&str>| {
-        let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
-        is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
-    };
-
-    let is_in_effect = |(position, effect): (usize, &RecordedEffect)| match effect {
-        RecordedEffect::State { name, before, after, .. } => {
-            let is_in_field = |FieldChange { path, before, after }: &FieldChange| {
-                is_in_change(&format!("{name}{path}"), before.as_deref(), after.as_deref())
-            };
-            let texts =
-                [before, after].map(|state| state.as_ref().map(|it| text_of(&it.typename, &it.value)));
-            let [old_text, new_text] = [texts[0].as_deref(), texts[1].as_deref()];
-            let is_on_page = |declared: &DeclaredField| {
-                let name = &declared.name;
-                let [before, after] = [old_text, new_text].map(|text| declared.label(text));
-                is_in_change(name, before, after)
-            };
-            // Parsing both values as JSON is slow, so compare fields only if the text has a path or an arrow.
-            let is_found = is_in_change(name, old_text, new_text)
-                || declared_fields.find(call.address.function_type().as_str(), name).is_some_and(is_on_page)
-                || wanted.contains(['.', '[', '→'])
-                    && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field);
-            is_found && is_change(call, position)
-        }
-        RecordedEffect::Send(sent) => is_in_value(&sent.target.to_string(), &sent.value),
-        RecordedEffect::Cancel(token) => is_in("timer cancelled", token),
-        RecordedEffect::Output(RecordedOutput { published: Some((topic, payload)), .. }) => {
-            is_in(topic, &text_of("", payload))
-        }
-        RecordedEffect::Output(output) => is_in_value(&output.to, &output.value),
-    };
-
-    let word = if call.refusal.is_some() { "refused" } else { "failed" };
-    matches!(&call.outcome, RecordedOutcome::Failed(reason) if is_in(word, reason))
-        || call.detail.as_ref().is_some_and(|detail| is_in("", detail))
-        || call.skipped.as_ref().is_some_and(|reason| is_in("skipped", reason))
-        || call.unread.as_ref().is_some_and(|reason| is_in("not read", reason))
-        || call.messages.iter().any(is_in_message)
-        || call.effects().iter().enumerate().any(is_in_effect)
-}
-
-fn method_of(message: &Envelope) -> Option<&str> {
+pub(super) fn method_of(message: &Envelope) -> Option<&str> {
     message.headers.as_ref()?.text(METHOD)
 }
 
-fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
+pub(super) fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
     match Builtin::decode(typename, bytes) {
         Some(Ok(value)) => value.to_string().into(),
         _ if typename == CALL_TYPENAME => call_text(bytes).unwrap_or_default().into(),

@@ -2,6 +2,7 @@ mod causes;
 mod changes;
 mod charts;
 mod clocks;
+mod words;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -47,6 +48,7 @@ fn call(second: u64, from: Option<&str>, id: &str, text: &str, effects: Vec<Reco
         site: None,
         traceback: None,
         is_edit: None,
+        omitted_effects: None,
     };
     let mut bytes = Vec::new();
     JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event: JournalEvent::Call(call) }

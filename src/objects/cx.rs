@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::value::Builtin;
 use fogfun_core::{Context, FunctionError, Headers, TypedValue};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -53,10 +54,15 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
         self.effects.context.self_address().id()
     }
 
-    /// The bytes of the record, for a method with `#[on]` that has no parameter for the payload.
+    /// The bytes of the record or of the request's body, for a method that has no parameter for the payload.
+    /// A form arrives as a JSON object.
     #[must_use]
     pub fn payload(&self) -> &'a [u8] {
-        self.effects.message.bytes()
+        let message = self.effects.message;
+        match Builtin::decode(&message.typename, message.bytes()) {
+            Some(Ok(Builtin::Text(text))) => text.as_bytes(),
+            _ => message.bytes(),
+        }
     }
 
     /// Whether the record waited outside the node during a downtime, as at the broker, and so may be old.

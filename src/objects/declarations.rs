@@ -144,6 +144,9 @@ pub(crate) struct DeclaredField {
     /// The field's default as JSON; `None` if it is unknown. [`Declarations::parse`] takes it from `objects`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) default: Option<String>,
+    /// The field's line in Python, as it would be with `name=…`.
+    #[serde(default, skip_serializing)]
+    pub(crate) renamed_line: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -179,4 +182,7 @@ pub(crate) struct DeclaredParameter {
     pub(crate) is_positional: bool,
     /// Whether some call in the code passes it as a keyword argument.
     pub(crate) is_named: bool,
+    /// The parameter in Python, as it would be with `Key(…)`.
+    #[serde(default, skip_serializing)]
+    pub(crate) renamed_line: Option<String>,
 }

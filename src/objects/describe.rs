@@ -76,6 +76,7 @@ fn describe_field(field: &StoredField) -> DeclaredField {
     let unique_ids =
         field.declared.entities.iter().filter_map(|keys| keys["discovery"]["unique_id"].as_str());
     DeclaredField {
+        renamed_line: None,
         name: field.declared.name.to_owned(),
         place: field.declared.place.to_owned(),
         shape: if field.is_none_absent { field.shape.present() } else { &field.shape }.clone(),
@@ -108,6 +109,7 @@ fn describe_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
 /// be possible for every method that handles no input.
 fn describe_method(method: &Method) -> DeclaredMethod {
     let of_parameter = |parameter: &Parameter| DeclaredParameter {
+        renamed_line: None,
         name: parameter.name.to_owned(),
         key: parameter.name.to_owned(),
         shape: parameter.shape.clone(),

@@ -60,6 +60,9 @@ pub(crate) struct Attribute {
     /// The attribute's default as JSON. Only Python declares it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) default: Option<String>,
+    /// The attribute's line in Python, as it would be with `Key(…)`.
+    #[serde(default, skip_serializing)]
+    pub(crate) renamed_line: Option<String>,
 }
 
 impl Shape {

@@ -2,8 +2,13 @@
 
 use std::borrow::Cow;
 use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
+use fogfun_core::admin::wording::with_data_in;
 use log::{Level, LevelFilter, Log, Metadata, Record};
+
+static DATA: OnceLock<PathBuf> = OnceLock::new();
 
 /// Installs the logger; `FOGFUN_LOG` is `off`, `error`, `warn`, `info` (the default), `debug` or `trace`.
 pub fn install() {
@@ -13,6 +18,11 @@ pub fn install() {
     if log::set_boxed_logger(Box::new(logger)).is_ok() {
         log::set_max_level(level.unwrap_or(LevelFilter::Info));
     }
+}
+
+/// Lets each command that the log advises name this data directory, so that it can be pasted.
+pub fn set_data(data: &Path) {
+    DATA.get_or_init(|| data.to_owned());
 }
 
 /// Whether stderr has this `DEVICE:INODE`. Children of a service inherit `JOURNAL_STREAM` even if they write
@@ -32,7 +42,8 @@ impl Log for Logger {
     }
 
     fn log(&self, record: &Record<'_>) {
-        let text = record.args().to_string();
+        let text =
+            DATA.get().map_or_else(|| record.args().to_string(), |data| with_data_in(record.args(), data));
         let text = printable(&text, &[]);
         let line = match (self.journal, record.level()) {
             (true, level) => format!("<{}>{text}\n", priority(level)),

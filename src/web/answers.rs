@@ -1,9 +1,11 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
+use fogfun_advice::declared_fields::DeclaredFields;
 use fogfun_advice::processes::servers;
+use fogfun_advice::rows::{CallRow, expiry_line, split_address};
 use fogfun_advice::value::{key, shown};
-use fogfun_core::admin::objects::{Choice, Declarations};
+use fogfun_core::admin::objects::{Choice, Class, Declarations};
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, ClientEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind,
     GapEntry, IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
@@ -16,7 +18,13 @@ use serde_json::{Value, json};
 use super::columns::{self, UnitsByTopic};
 use super::{CurrentTime, cells};
 
-pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> Result<Value, ErrorResponse> {
+/// `declared` gives the rows of calls the names of fields and values.
+pub fn answer(
+    request: &AdminRequest,
+    reply: AdminReply,
+    declared: &Declarations,
+    clock: CurrentTime,
+) -> Result<Value, ErrorResponse> {
     match reply {
         AdminReply::State { entries, .. } => states(&entries, clock)
             .pop()
@@ -26,7 +34,12 @@ pub fn answer(request: &AdminRequest, reply: AdminReply, clock: CurrentTime) -> 
             Ok(json!({ "ids": ids, "next": next }))
         }
         AdminReply::Why(calls) => {
-            let mut answer = why(&calls, clock);
+            let asked = if let AdminRequest::Why { function_type, .. } = request {
+                function_type.as_deref()
+            } else {
+                None
+            };
+            let mut answer = why(&calls, asked.unwrap_or_default(), &DeclaredFields::new(declared), clock);
             if let AdminRequest::Why { function_type: Some(function_type), id: Some(id), .. } = request {
                 answer["type"] = function_type.as_str().into();
                 answer["id"] = id.as_str().into();
@@ -104,14 +117,18 @@ pub fn id(
     })
 }
 
-/// Describes the class of a function type. It is `null` if the function is no class.
-pub fn class(declared: &Declarations, function_type: &str, units: &UnitsByTopic) -> Value {
-    let Some(class) = declared.objects.get(function_type) else { return Value::Null };
+/// Describes each class, by its function type.
+pub fn classes(declared: &Declarations, units: &UnitsByTopic) -> Value {
+    declared.objects.iter().map(|(name, it)| (name, class(declared, name, it, units))).collect()
+}
+
+fn class(declared: &Declarations, function_type: &str, class: &Class, units: &UnitsByTopic) -> Value {
     let field = |field| {
         let mut described = columns::field(field, units);
         let choices = declared.choices(function_type, field);
         described["choices"] = choices.map(|choices| choices.iter().map(choice).collect::<Vec<_>>()).into();
         described["allows_none"] = declared.allows_none(function_type, field).into();
+        described["item_names"] = declared.item_names(function_type, field).into();
         described
     };
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
@@ -186,6 +203,7 @@ fn id_entry(entry: &IdEntry, clock: CurrentTime) -> Value {
         "id": entry.id,
         "last_ms": entry.last_at_ms.map(|at| clock.wall(at)),
         "trouble": entry.trouble,
+        "ended": entry.ended,
         "states": states.collect::<Vec<_>>(),
     })
 }
@@ -197,15 +215,21 @@ fn client(entry: &ClientEntry) -> Value {
     client
 }
 
-fn why(calls: &IdCalls, clock: CurrentTime) -> Value {
+fn why(calls: &IdCalls, function_type: &str, fields: &DeclaredFields, clock: CurrentTime) -> Value {
     let expired = calls.expired.iter().map(|it| {
-        let key = if it.subkey.is_empty() { Value::Null } else { key(&it.subkey) };
-        json!({ "at_ms": it.unix_ms, "order": it.at_ms, "name": it.name, "key": key, "was": shown(&it.value) })
+        json!({
+            "at_ms": it.unix_ms,
+            "order": it.at_ms,
+            "name": it.name,
+            "key": if it.subkey.is_empty() { Value::Null } else { key(&it.subkey) },
+            "was": shown(&it.value),
+            "line": expiry_line(it, fields.find(function_type, &it.name)),
+        })
     });
     json!({
         "last_ms": calls.last_at_ms.map(|at| clock.wall(at)),
         "since_ms": calls.since_unix_ms,
-        "calls": calls.calls.iter().map(call).collect::<Vec<_>>(),
+        "calls": calls.calls.iter().map(|it| call(it, it.causes.first(), fields)).collect::<Vec<_>>(),
         "has_more": calls.has_more,
         "gaps": calls.gaps.iter().map(gap).collect::<Vec<_>>(),
         "expired": expired.collect::<Vec<_>>(),
@@ -243,7 +267,10 @@ fn steps(steps: &Steps) -> Value {
     json!({ "name": steps.name, "points": points.collect::<Vec<_>>() })
 }
 
-fn call(call: &CallEntry) -> Value {
+fn call(call: &CallEntry, cause: Option<&CallEntry>, fields: &DeclaredFields) -> Value {
+    let chain = call.causes.iter().enumerate();
+    let causes = chain.map(|(position, cause)| self::call(cause, call.causes.get(position + 1), fields));
+
     let changes = call.changes.iter().map(|change| {
         json!({
             "name": change.name,
@@ -292,16 +319,15 @@ fn call(call: &CallEntry) -> Value {
         "refused": call.refused,
         "skipped": call.skipped,
         "unread": call.unread,
-        "causes": call.causes.iter().map(self::call).collect::<Vec<_>>(),
+        "has_more_causes": call.has_more_causes,
+        "causes": causes.collect::<Vec<_>>(),
+        "row": CallRow::new(call, cause, fields),
     })
 }
 
 /// A message's sender. The internal address of an HTTP client is omitted: it means nothing to the operator.
 fn from(caller: Option<&str>, topic: Option<&str>, is_timer: bool) -> Value {
-    let address = caller.and_then(|caller| {
-        let (end, _) = caller.match_indices('/').nth(1)?;
-        Some((caller.get(..end)?, caller.get(end + 1..)?))
-    });
+    let address = caller.and_then(split_address);
     match (address.filter(|(function_type, _)| *function_type != REPLY_TYPE.as_str()), topic) {
         (Some((function_type, id)), _) if is_timer => {
             json!({ "type": function_type, "id": id, "timer": true })
@@ -421,7 +447,12 @@ mod tests {
         assert_eq!((entry_json.len(), &entry_json[0]["value"]["json"]), (2, &json!(1)));
         assert_eq!(entry_json[1]["entries"][1]["key"]["text"], "yes");
         let get = AdminRequest::StateGet { function_type: "a/b".into(), id: "1".into(), name: "x".into() };
-        let missing = answer(&get, AdminReply::State { entries: Vec::new(), next: None }, CLOCK);
+        let missing = answer(
+            &get,
+            AdminReply::State { entries: Vec::new(), next: None },
+            &Declarations::default(),
+            CLOCK,
+        );
         assert_eq!(missing.map_err(|refusal| refusal.status.as_u16()), Err(404));
     }
 

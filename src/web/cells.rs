@@ -3,18 +3,17 @@
 //! The node writes the cells, and not the browser, so that a search reads the very texts that the page shows.
 //! A cell is for reading: numbers are rounded, and times lose their fractions of a second.
 
+use fogfun_advice::rows::summary::{count_entries, cut, format_number, list_leaves};
 use fogfun_advice::value::shown;
-use fogfun_core::admin::wording::{count, grouped};
+use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{AdminValue, IdState};
 use serde_json::Value;
 
 /// The most parts of a JSON object, and the most items of a list, that a cell has.
 const PARTS_MAX: usize = 6;
-/// The most characters of a text in a cell.
-const LETTERS_MAX: usize = 80;
 
 pub fn format_state(state: &IdState) -> String {
-    state.entries.map_or_else(|| format_value(&state.value), entries)
+    state.entries.map_or_else(|| format_value(&state.value), count_entries)
 }
 
 pub fn format_value(value: &AdminValue) -> String {
@@ -31,29 +30,8 @@ pub fn format_value(value: &AdminValue) -> String {
         Some(Value::Null) => String::new(),
         // The text has all digits of an integer that is too large for `Value`.
         Some(Value::Number(_)) => format_number(text.trim()),
-        Some(json @ Value::Object(object)) if !object.is_empty() => format_object(json),
+        Some(json @ Value::Object(object)) if !object.is_empty() => list_leaves(json, PARTS_MAX, format_part),
         Some(json) => format_part(json),
-    }
-}
-
-/// Lists the first leaves with their paths: `hour mean 4.6, tariff peak`.
-fn format_object(object: &Value) -> String {
-    let mut parts = Vec::new();
-    add_leaves(object, "", &mut parts);
-    let more = if parts.len() > PARTS_MAX { " …" } else { "" };
-    parts.truncate(PARTS_MAX);
-    parts.join(", ") + more
-}
-
-fn add_leaves(json: &Value, path: &str, parts: &mut Vec<String>) {
-    match json {
-        _ if parts.len() > PARTS_MAX => {}
-        Value::Object(object) if !object.is_empty() => {
-            for (name, inner) in object {
-                add_leaves(inner, &format!("{path}{name} "), parts);
-            }
-        }
-        leaf => parts.push(format!("{path}{}", format_part(leaf))),
     }
 }
 
@@ -68,29 +46,8 @@ fn format_part(json: &Value) -> String {
         Value::Array(items) if (1..=PARTS_MAX).contains(&items.len()) && items.iter().all(is_plain) => {
             cut(&items.iter().map(format_part).collect::<Vec<_>>().join(", "))
         }
-        Value::Array(items) => entries(items.len() as u64),
-        Value::Object(object) => entries(object.len() as u64),
-    }
-}
-
-fn entries(count: u64) -> String {
-    format!("{} {}", grouped(count), if count == 1 { "entry" } else { "entries" })
-}
-
-/// Writes `1,284.25`, with at most three decimals, or three significant digits below 1. An integer is exact.
-fn format_number(text: &str) -> String {
-    let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
-    let rounded = match digits.parse::<f64>() {
-        Ok(number) if digits.contains(['.', 'e', 'E']) => {
-            let short = if number < 1.0 { format!("{number:.2e}") } else { format!("{number:.3}") };
-            short.parse().unwrap_or(number).to_string()
-        }
-        _ => digits.to_owned(),
-    };
-    let (whole, fraction) = rounded.split_at(rounded.find('.').unwrap_or(rounded.len()));
-    match whole.parse() {
-        Ok(whole) => cut(&format!("{sign}{}{fraction}", grouped(whole))),
-        Err(_) => cut(text),
+        Value::Array(items) => count_entries(items.len() as u64),
+        Value::Object(object) => count_entries(object.len() as u64),
     }
 }
 
@@ -120,13 +77,6 @@ fn format_time(text: &str) -> Option<String> {
 /// In `form`, `0` stands for any digit.
 fn has_form(text: &str, form: &str) -> bool {
     text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(form.bytes())
-}
-
-fn cut(text: &str) -> String {
-    match text.char_indices().nth(LETTERS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }
 
 #[cfg(test)]

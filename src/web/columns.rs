@@ -71,6 +71,7 @@ pub fn shows(entry: &IdEntry, declared: &Declarations, units: &UnitsByTopic, tex
     let is_in_cell = |cell: String| is_in(&cell) || is_in(&cell.replace(',', ""));
     if StateFilter::is_in_address(&text, &entry.function_type, &entry.id)
         || entry.trouble.as_deref().is_some_and(is_in)
+        || entry.ended.as_ref().is_some_and(|step| is_in(&format!("ended: {step}")))
     {
         return true;
     }

@@ -16,6 +16,7 @@ pub mod access;
 pub mod answers;
 pub mod cells;
 pub mod columns;
+pub mod contents;
 pub mod files;
 pub mod flow;
 pub mod now;

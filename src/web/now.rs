@@ -108,10 +108,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
 
-    let HealthReport { headline, mut problems } = judge(status, clock.wall_ms);
-    for command in problems.iter_mut().filter_map(|problem| problem.command.as_mut()) {
-        *command = with_data(command, data);
-    }
+    let HealthReport { headline, problems } = judge(status, clock.wall_ms);
 
     json!({
         "board": board,
@@ -137,6 +134,7 @@ pub fn now(status: &Status, history: &MessageCountHistory, around: &OverviewInpu
         "dead_letters_count": status.sum(|worker| worker.dead_letters),
         "quiet_letters": quiet_letters::summarise(status, *clock),
         "skip_reasons": skip_reasons(status),
+        "search_reached_ms": status.node.search_reached_ms,
         "is_on_flink": status.is_on_flink(),
         "is_dry_run": is_dry_run,
         "card": {
@@ -172,10 +170,28 @@ fn result_queues(status: &Status) -> Vec<Value> {
     queues.iter().map(shown).collect()
 }
 
+/// The overview of a standby, which runs no functions.
+pub fn of_standby(status: &Status, board: &str, data: &Path, wall_ms: u64) -> Value {
+    let HealthReport { headline, problems } = judge(status, wall_ms);
+    json!({
+        "is_standby": true,
+        "board": board,
+        "data": data.to_string_lossy(),
+        "version": status.node.version,
+        "time_ms": wall_ms,
+        "headline": headline,
+        "needs": problems.iter().map(|problem| need(problem, data)).collect::<Vec<_>>(),
+        "search_reached_ms": status.node.search_reached_ms,
+    })
+}
+
 fn need(problem: &Problem, data: &Path) -> Value {
     let mut shown = json!(problem);
-    shown["headline"] = json!(problem.headline());
-    shown["detail"] = json!(problem.detail);
+    shown["text"] = with_data_in(&problem.text, data).into();
+    shown["headline"] = with_data_in(&problem.headline(), data).into();
+    shown["detail"] = problem.detail.as_ref().map(|detail| with_data_in(detail, data)).into();
+    shown["printed"] = json!(problem.printed);
+    shown["command"] = problem.command.as_ref().map(|command| with_data(command, data)).into();
     shown["advice"] = with_data_in(&problem.advice, data).into();
     shown
 }

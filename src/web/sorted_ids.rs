@@ -128,6 +128,7 @@ mod tests {
             [("m10", Some(9)), ("m3", None), ("m2", Some(100)), ("m", Some(20)), ("m", Some(20))]
         {
             sorted.add(vec![IdEntry {
+                ended: None,
                 key: id.into(),
                 function_type: "a/f".into(),
                 id: id.into(),

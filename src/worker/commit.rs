@@ -90,6 +90,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                     self.handle_connector_input(now, page.0, ConnectorInput::Ids(page.1))
                 }
                 ChannelItem::Scan(scan) => self.receive_scan(now, *scan),
+                ChannelItem::Cause(cause) => {
+                    self.journal.write_causes(now, self.monitor.wall_ms_of_call(now), *cause);
+                }
                 ChannelItem::CatchUp(item) => {
                     if let Some(catch_up) = self.lifecycle.catch_up_mut() {
                         catch_up.receive(now, from, *item);

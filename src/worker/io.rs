@@ -11,6 +11,7 @@ use fogfun_core::connector::io::{
     ConnectorInput, ConnectorNotice, DriverMessage, IdPage, IdQuery, SocketRequest, TimerHold,
 };
 use fogfun_core::connector::shared_session::SessionUpdate;
+use fogfun_core::journal::causes::Cause;
 use fogfun_core::list::ListScan;
 use fogfun_core::remote::call::{CallAttempt, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
@@ -261,6 +262,8 @@ pub enum ChannelItem {
     IdPage(Box<(ConnectorIndex, IdPage)>),
     /// The scan for a list of objects, which the receiver continues; needs no credit.
     Scan(Box<TravellingScan>),
+    /// The cause of a rare call, which the receiver records if it has omitted it; needs no credit.
+    Cause(Box<Cause>),
     /// A query or report about a move to Flink; needs no credit.
     Move(Box<FlinkMoveItem>),
     /// Coordinates the release of overdue timers after a downtime; needs no credit.

@@ -8,6 +8,7 @@ use fogfun_core::admin::failure::Failure;
 use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::connector::{DecodedRecord, REPLY_TYPE};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
+use fogfun_core::journal::causes::{Cause, OmittedCall};
 use fogfun_core::journal::{
     EARLIER_VALUES_MAX, JournalEvent, RecordRefusal, RecordedCall, RecordedEffect, RecordedOutcome,
     RecordedOutput, SentMessage, StateBaseline,
@@ -71,15 +72,21 @@ impl<B: BaseRead> CallContext<'_, B> {
         if !self.journal.is_enabled() {
             return false;
         }
+        // A message may lead to a rare call.
+        if !effects.messages.is_empty() {
+            return true;
+        }
         let sort = self.sort_of(effects);
         self.journal.rare_calls.has_room(self.now, sort) || self.journal.rare_calls.count(self.now, sort)
     }
 
-    /// Whether the journal would record the calls of a batch with these effects, or a rare one among them.
+    /// Whether the journal would record the calls of a batch with these effects, a rare one among them, or
+    /// one that may lead to a rare one.
     pub(super) fn would_record(&mut self, effects: &Effects) -> bool {
         let sort = self.sort_of(effects);
         self.journal.is_recording(self.now)
-            || self.journal.is_enabled() && self.journal.rare_calls.has_room(self.now, sort)
+            || self.journal.is_enabled()
+                && (!effects.messages.is_empty() || self.journal.rare_calls.has_room(self.now, sort))
     }
 
     /// Writes the journal entries for a call that handled the address's first `messages`, and notes the
@@ -124,7 +131,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let sort = self.sort_of(effects);
         let is_rare = self.journal.rare_calls.count(self.now, sort);
         if !selection.includes(is_rare) {
-            return None;
+            return self.note_omitted(positions, effects);
         }
 
         let id = self.journal.causes.new_id(self.now, effects);
@@ -133,6 +140,30 @@ impl<B: BaseRead> CallContext<'_, B> {
         let call = self.call_at(positions, next, outcome)?;
         self.write_call(RecordedCall { id, is_rare: is_rare.then_some(true), ..call }, selection);
         id
+    }
+
+    /// Remembers a call that is not recorded, if its messages may lead to a rare call. Returns its id.
+    fn note_omitted(&mut self, positions: Range<usize>, effects: &Effects) -> Option<CallId> {
+        if effects.messages.is_empty() || positions.len() != 1 {
+            return None;
+        }
+
+        let id = self.journal.causes.new_id(self.now, effects)?;
+        let Instance { address, mailbox, group, .. } = self.instances.at(self.index);
+        let waiting = mailbox.in_memory().nth(positions.start)?;
+        let Effects { mutations, messages, delayed, operations, egress, .. } = effects;
+        let effect_count = mutations.len() + messages.len() + delayed.len() + operations.len() + egress.len();
+        let call = OmittedCall {
+            id,
+            runtime_us: self.now.as_micros(),
+            address: address.clone(),
+            message: waiting.envelope.clone(),
+            // Only a function sets timers, so a record needs no search among them.
+            is_timer: waiting.envelope.caller.is_some() && self.journal.is_timer(*group, waiting.arrival),
+            effect_count: effect_count as u64,
+        };
+        self.journal.omitted.push(call);
+        Some(id)
     }
 
     /// Records a failed attempt at the address's first message.
@@ -265,6 +296,12 @@ impl<B: BaseRead> CallContext<'_, B> {
     fn write_call(&mut self, call: RecordedCall, selection: RecordedCalls) {
         log::debug!("{}", log_line(&call));
         let unix_ms = self.unix_ms();
+        if call.is_rare.is_some()
+            && let [message] = &call.messages[..]
+            && let Some(cause) = Cause::new(&call.address, message)
+        {
+            self.journal.write_causes(self.now, unix_ms, cause);
+        }
         if selection == RecordedCalls::All {
             return self.journal.write(self.now, unix_ms, JournalEvent::Call(call));
         }
@@ -305,6 +342,7 @@ impl<B: BaseRead> CallContext<'_, B> {
             site: None,
             traceback: None,
             is_edit: None,
+            omitted_effects: None,
         })
     }
 

@@ -190,7 +190,8 @@ impl<'a, B: BaseRead, N: InvocationMonitor> Replay<'a, B, N> {
             // The next baseline has the result of an edit.
             JournalEvent::Call(
                 RecordedCall { outcome: RecordedOutcome::Failed(_), .. }
-                | RecordedCall { is_edit: Some(_), .. },
+                | RecordedCall { is_edit: Some(_), .. }
+                | RecordedCall { omitted_effects: Some(_), .. },
             )
             | JournalEvent::Gap(_) => {}
             JournalEvent::Call(call) if self.has_begun => self.on_call(now_ms, &call)?,

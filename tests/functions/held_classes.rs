@@ -227,6 +227,36 @@ fn a_released_class_keeps_all_values_and_runs_with_the_earlier_code_too() {
     assert_eq!(stage.ask("meter/north/add", "1"), "501");
 }
 
+/// Replaces the line of `energy` by the advised one, and adds the advised imports.
+fn with_pasted_advice(code: &str, stage: &Stage) -> String {
+    let advice = wait_held(stage).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(advice.contains("`fogfun state release home/meter --data "), "{advice}");
+    let remedy = Status::from(stage.node.status().0).node.suspected_renames.remove(0).remedy;
+    let (line, imports) = remedy.split_once("`, with ").unwrap();
+    let imports: Vec<_> = imports.split('`').skip(1).step_by(2).collect();
+
+    let old = code.lines().map(str::trim).find(|it| it.starts_with("energy:")).unwrap();
+    format!("{}\n{}", imports.join("\n"), code.replace(old, line.strip_prefix("write `").unwrap()))
+}
+
+#[test]
+fn the_advice_for_a_rename_works_when_it_is_pasted() {
+    let without_field = METER.replace("Field, ", "");
+    let with_options = METER.replace("int = 0", "int = Field(0, expires=None)");
+    let without_key = NESTED_METER.replace("Key, ", "").replace("from typing import Annotated", "");
+    for (code, old) in [(without_field, "total"), (with_options, "total"), (without_key, "kwh")] {
+        let Some(mut stage) = Stage::with_app(&code) else { return };
+        stage.start(&[]);
+        assert_eq!(stage.ask("meter/north/add", "500"), "500");
+
+        let renamed = code.replace(old, "energy");
+        restart_with(&mut stage, &renamed);
+        let pasted = with_pasted_advice(&renamed, &stage);
+        restart_with(&mut stage, &pasted);
+        assert_eq!(stage.ask("meter/north/add", "1"), "501", "{pasted}");
+    }
+}
+
 #[test]
 fn a_renamed_attribute_waits_until_it_has_its_key_or_is_released() {
     let Some(mut stage) = Stage::with_app(NESTED_METER) else { return };

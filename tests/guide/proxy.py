@@ -5,6 +5,7 @@
 It needs Debian's `nginx-light`, and a Python with StateFun's SDK.
 """
 
+import hmac
 import os
 import sys
 from pathlib import Path
@@ -31,6 +32,7 @@ spec: {id: pantry/http, origins: ['https://localhost']}
 NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
 http { access_log off; %s %s }
 """
+SECRET = "shared"
 TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 
@@ -38,8 +40,10 @@ def start(bed: Bed, fogfun: Path) -> int:
     """Returns the proxy's port."""
     port, own_port = bed.port(), str(bed.port())
     app = block("http.md", "Calling functions over HTTP", "python", 1)
-    bed.write("app.py", app.replace("8090", own_port) + SHOW)
-    node = Node(bed, fogfun, "node", bed.write("module.yaml", MODULE), through=WITH_PYTHON)
+    webhook = block("http.md", "Check a signed webhook", "python", 1)
+    bed.write("app.py", f"{app.replace('8090', own_port)}{SHOW}\n\nfrom fogfun import Refuse\n{webhook}")
+    through = [*WITH_PYTHON, f"HOOK_SECRET={SECRET}"]
+    node = Node(bed, fogfun, "node", bed.write("module.yaml", MODULE), through=through)
     until("the node serves", node.is_serving)
 
     request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]
@@ -58,9 +62,9 @@ def main() -> None:
         port = start(bed, Path(sys.argv[1]).resolve())
 
         def curl(path: str, *options: str) -> str:
-            as_browser = ["-A", "Mozilla/5.0", "-H", "sec-fetch-site: same-origin"]
+            as_browser = [] if path == "/hook" else ["-A", "Mozilla/5.0", "-H", "sec-fetch-site: same-origin"]
             command = ["curl", "-s", "--noproxy", "*", "--cacert", "cert.pem", "-w", " %{http_code}"]
-            url = f"https://localhost:{port}/pantry/item/tea/{path}"
+            url = f"https://localhost:{port}{path if path.startswith('/') else f'/pantry/item/tea/{path}'}"
             return str(bed.run(*command, *as_browser, *options, url).stdout)
 
         until("nginx asks for a login", lambda: curl("show").endswith(" 401"))
@@ -76,6 +80,16 @@ def main() -> None:
         assert curl("change?add=1", *as_bob)[-4:] in (" 403", " 405")
         assert curl("change&add=1&x=/show", *as_bob).endswith(" 400")
         claim("GET calls only `show`, and neither a header nor the query replaces the user")
+
+        def deliver(event: str, secret: str) -> str:
+            body = f'{{"id": "{event}", "item": "tea", "count": 2}}'
+            signature = hmac.new(secret.encode(), body.encode(), "sha256").hexdigest()
+            return curl("/hook", "-H", f"x-signature: {signature}", "--json", body)
+
+        assert deliver("a", "forged").endswith(" 401")
+        assert all(deliver(event, SECRET)[-3] == "2" for event in "aab")
+        until("both events have counted", lambda: curl("show", *as_bob) == "ada sees 9 200")
+        claim("a signed webhook needs no login, and counts once")
 
 
 if __name__ == "__main__":

@@ -18,6 +18,24 @@ const of = (json) => ({ type: typeof json === "number" ? "io.statefun.types/doub
 const textOf = (text) => ({ type: "io.statefun.types/string", text });
 /** A simpler form of the node's cells. */
 const cellOf = ({ table, json, text }) => (table ? "1,000 entries" : typeof json === "number" ? json.toLocaleString("en") : text.replace(/[{}"]/g, "").slice(0, 80));
+
+/** A simpler form of the node's rows, which has whole values. */
+function withRow(call) {
+    const { method, message, from, causes = [], changes = [], sent = [], cancelled = [], headline, refused, skipped, unread } = call;
+    const words = (value) => (value?.text ?? "nothing").slice(0, 80);
+    const link = () => ({ link: { ...from, ...causes[0], text: `${from.type.split("/")[1]}/${from.id}` } });
+    const changed = ({ name, was, now }) => ({ state: name, line: [{ soft: name }, { plain: ` ${words(was)} → ` }, { strong: words(now) }] });
+    const row = {
+        message: [{ plain: method ? `${method}(${words(message)})` : words(message) }],
+        sender: [{ plain: "from " }, from.type ? link() : { name: from.topic ?? "outside" }],
+        changes: changes.filter((change) => !change.is_unchanged).map(changed),
+        sent: sent.map(({ to, topic, value, payload }) => [{ soft: "to " }, { strong: topic ?? to }, { plain: ` ${words(payload ?? value)}` }]),
+        problems: [headline && `Failed: ${headline}`, refused, skipped, unread].filter(Boolean),
+        notes: cancelled.map((token) => `cancelled ${token}`),
+    };
+    return { ...call, row, causes: causes.map(withRow) };
+}
+const withRows = (answer) => ({ ...answer, calls: answer.calls.map(withRow) });
 const refusal = (status, error, more) => Object.assign(new Error(error), { status, more });
 
 /**
@@ -150,7 +168,7 @@ class Board {
         if (what === "clients") return { clients: this.listener.clients.map((client) => ({ ...client, subscriptions: [], subscriptions_count: 0 })), next: null };
         if (what === "timers") return { timers: this.timers().slice(0, max), next: null };
         if (what === "ids") return this.list(query, max);
-        if (what === "why") return this.why(namespace ? type : null, id, Object.fromEntries(query));
+        if (what === "why") return withRows(this.why(namespace ? type : null, id, Object.fromEntries(query)));
         if (what === "state" && state != null) return this.one(type, id, state);
         if (what === "state") return this.whole(type, id);
         if (what === "dead-letters" && namespace == null) return { groups: this.groups.map((group) => ({ headline: group.reason, order: group.last_ms, ...group })), dropped: 0 };

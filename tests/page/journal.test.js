@@ -145,3 +145,29 @@ for (const list of ["retained", "clients", "sites"]) {
         assert.equal(await page.getByRole("searchbox").inputValue(), "relay/#");
     });
 }
+
+promise("a long search shows how far it has come, and can be stopped", { day: "quiet", timezoneId: "Europe/Berlin" }, async ({ board, page, open }) => {
+    await open("#why");
+    await settled(page);
+    const overview = board.now.bind(board);
+    board.now = () => ({ ...overview(), search_reached_ms: NIGHT });
+    await page.route(/find=slow/, () => null);
+    await page.getByRole("searchbox").fill("slow");
+    await page.getByRole("button", { name: "Search" }).click();
+    await sees(page, /back to 29\sDec\s2020\s02:00:00 so far/);
+
+    const aborted = page.waitForEvent("requestfailed", (request) => request.url().includes("find=slow"));
+    await page.getByRole("button", { name: "Stop" }).click();
+    await aborted;
+    await page.unroute(/find=slow/);
+    await page.getByRole("button", { name: "Try again" }).click();
+    await sees(page, "No recorded call matches.");
+});
+
+promise("a traceback keeps its lines", { day: "quiet" }, async ({ board, page, open }) => {
+    const printed = "File \"app.py\", line 3\n    def (\n        ^\nSyntaxError: invalid syntax";
+    const overview = board.now.bind(board);
+    board.now = () => ({ ...overview(), needs: [{ headline: "Your last edit was not loaded", printed }] });
+    await open();
+    assert.equal(await page.locator(".needs pre").innerText(), printed);
+});

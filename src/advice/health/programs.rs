@@ -26,7 +26,8 @@ pub(super) fn check_reload(node: &HostStatus) -> Option<Problem> {
     let error = node.reload_error.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
     let what = "Your last edit was not loaded, so the previous code still runs".to_owned();
     let advice = "Fix the error and save again. The terminal of `fogfun dev` shows all of it.";
-    Some(Problem::new(AlarmKind::NotReloaded, followed_by(what, &short_with_remedy(&error)), advice))
+    let problem = Problem::new(AlarmKind::NotReloaded, followed_by(what, &short_with_remedy(&error)), advice);
+    Some(Problem { printed: node.reload_error.clone().filter(|error| error.contains('\n')), ..problem })
 }
 
 /// Returns one problem per distinct error of the `fogfun replica` processes, however many of them have it.

@@ -90,7 +90,7 @@ fn describe_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
     let (placeholder, advice) = match unused.name {
         Some(_) if has_classes => (
             "NEW_NAME",
-            "If you have renamed a field, keep its stored name with `Field(…, name=\"OLD_NAME\")`, or run the command that follows, with the new name for NEW_NAME. Otherwise delete the state with `fogfun state delete TYPE NAME --all-ids`.",
+            "If you have renamed a field, keep its stored name by adding `name=\"OLD_NAME\"` to the arguments of its `Field`, or run the command that follows, with the new name for NEW_NAME. Otherwise delete the state with `fogfun state delete TYPE NAME --all-ids`.",
         ),
         None if has_classes => (
             "NEW_TYPE",
@@ -119,7 +119,7 @@ fn describe_unused_attribute(
     let text = format!(
         "The state `{state}` of {function_type} was read with the attribute `{attribute}`, which its dataclass does not declare"
     );
-    let advice = "Its value is kept. If you have renamed it, keep its stored name, as in `Annotated[float, Key(\"OLD_NAME\")]`. Otherwise remove it with `fogfun state set`, and restart the node.";
+    let advice = "Its value is kept. If you have renamed it, keep its stored name, as in `Annotated[float, Key(\"OLD_NAME\")]`, with `from typing import Annotated` and `from fogfun import Key`. Otherwise remove it with `fogfun state set`, and restart the node.";
     Problem::new(AlarmKind::StatesUnused, text, advice)
 }
 

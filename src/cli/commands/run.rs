@@ -161,7 +161,6 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let module = types.fold(xxh3_64(compared_text(text).as_bytes()), |module, name| module ^ name);
     Ok(Some(ClusterOptions {
         key,
-        shares_machine: peers.iter().any(|peer| is_this_machine(peer)),
         peers,
         port,
         boards,

@@ -123,6 +123,34 @@ impl Ended {
         Some((ended, rest))
     }
 
+    /// When the object ended, in Unix milliseconds. `None` for the note about objects in dead letters.
+    pub fn ended_ms(&self) -> Option<u64> {
+        Some(time_of(&self.name)? / 1000)
+    }
+
+    /// The fields that the object keeps for its last methods.
+    pub fn fields(&self) -> impl Iterator<Item = (&SmolStr, &TypedValue)> {
+        self.states.iter().filter(|(name, _)| !name.starts_with('_'))
+    }
+
+    /// Says what the object waits for. `time` formats Unix milliseconds.
+    pub fn next_step(&self, time: &dyn Fn(u64) -> String) -> String {
+        let tell = |value: &TypedValue| {
+            let (typename, bytes) = (value.typename.as_str(), value.bytes());
+            let text = windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes));
+            text.or_else(|| {
+                Some(format!("the timer {}", text_of_call(&serde_json::from_slice(bytes).ok()?)?))
+            })
+        };
+        let next = self.waiting.first().or_else(|| self.states.get(questions::STATE)).and_then(tell);
+        next.unwrap_or_else(|| match (self.role, self.awaits) {
+            (Some(Role::Marker), _) => "the next step".to_owned(),
+            (_, Some(_)) => "a method is due".to_owned(),
+            (None, None) if self.in_place => "it keeps the id until its questions are answered".to_owned(),
+            (_, None) => "on_forget".to_owned(),
+        })
+    }
+
     /// Whether the timer with this token is the timeout of one of its questions.
     pub fn has_timeout(&self, token: Option<&str>) -> bool {
         let Some(ticket) = token.and_then(|token| token.strip_prefix(questions::TOKEN_PREFIX)) else {
@@ -164,6 +192,12 @@ pub fn split_letter(message: &TypedValue) -> Option<(TimerLetter, TypedValue)> {
     Some((letter, TypedValue::new(TYPENAME, step.encode())))
 }
 
+/// Whether a message only tells an ended object that its last step has run.
+pub fn is_marker(message: &TypedValue) -> bool {
+    message.typename == TYPENAME
+        && Ended::decode(message.bytes()).is_some_and(|(ended, _)| ended.role == Some(Role::Marker))
+}
+
 /// Returns the Unix microseconds with which a ticket or the name of an ended object begins.
 pub fn time_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.split_once('-')?.0, 16).ok()
@@ -194,22 +228,10 @@ pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Optio
 }
 
 fn text_of(ended: &Ended, time: &dyn Fn(u64) -> String) -> String {
-    let Some(ended_us) = time_of(&ended.name) else {
-        return format!("dead letters have {} of the ended objects", ended.away);
-    };
-    let tell = |value: &TypedValue| {
-        let (typename, bytes) = (value.typename.as_str(), value.bytes());
-        let text = windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes));
-        text.or_else(|| Some(format!("the timer {}", text_of_call(&serde_json::from_slice(bytes).ok()?)?)))
-    };
-    let next = ended.waiting.first().or_else(|| ended.states.get(questions::STATE)).and_then(tell);
-    let doing = next.unwrap_or_else(|| match (ended.role, ended.awaits) {
-        (Some(Role::Marker), _) => "the next step".to_owned(),
-        (_, Some(_)) => "a method is due".to_owned(),
-        (None, None) if ended.in_place => "it keeps the id until its questions are answered".to_owned(),
-        (_, None) => "on_forget".to_owned(),
-    });
-    format!("ended at {}: {doing}", time(ended_us / 1000))
+    match ended.ended_ms() {
+        Some(ms) => format!("ended at {}: {}", time(ms), ended.next_step(time)),
+        None => format!("dead letters have {} of the ended objects", ended.away),
+    }
 }
 
 #[cfg(test)]

@@ -55,6 +55,10 @@ pub struct IdEntry {
     /// In a few words, why the id's messages wait or became dead letters.
     pub trouble: Option<String>,
     pub states: Vec<IdState>,
+    /// Set if the id has only an object that has ended, and says what that waits for. `states` are then the
+    /// fields that it keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<String>,
 }
 
 /// A persisted value, or the summary of a table or list.
@@ -93,7 +97,7 @@ pub struct CallQuery {
 impl CallQuery {
     pub const CALLS_BY_DEFAULT: u32 = 100;
 
-    /// Whether the query filters by time or text. A standby answers such a query from its own call journal.
+    /// Whether the query filters by time or text.
     pub fn is_search(&self) -> bool {
         self.since_unix_ms.is_some() || self.until_unix_ms.is_some() || self.text.is_some()
     }
@@ -266,6 +270,9 @@ pub struct CallEntry {
     /// Whether the chain of causes goes on, but the journal does not say how.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unknown_cause: bool,
+    /// Whether the chain of causes goes on, but is too long to list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_more_causes: bool,
 }
 
 impl CallEntry {

@@ -71,7 +71,15 @@ mod tests {
         let key = text("k");
         let function_type = text("a/b");
         let id = text("1");
-        IdEntry { key, function_type, id, last_at_ms: Some(9), trouble: Some(text("fails")), states }
+        IdEntry {
+            key,
+            function_type,
+            id,
+            last_at_ms: Some(9),
+            trouble: Some(text("fails")),
+            states,
+            ended: None,
+        }
     }
 
     fn calls() -> IdCalls {

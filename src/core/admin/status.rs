@@ -259,6 +259,9 @@ pub struct HostStatus {
     /// The address of the live page, if the node serves it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub page: Option<SocketAddr>,
+    /// The Unix time back to which a running search has read the journal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub search_reached_ms: Option<u64>,
     /// Set while MQTT clients cannot connect to the built-in listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shut_out: Option<ShutOut>,
@@ -663,6 +666,12 @@ pub struct BoardStatus {
     pub relay_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute: Option<ComputeStatus>,
+    /// The URL of this member's live page, if a browser beside the reporting board can open it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
+    /// Whether this member has been active, so that its journal has calls.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_calls: bool,
 }
 
 /// What a board's helper processes did in the last second.

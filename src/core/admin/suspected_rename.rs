@@ -24,7 +24,7 @@ pub struct SuspectedRename {
     pub part: Option<RenamedPart>,
     /// What seems renamed, with the line of the new code, in a sentence without a full stop.
     pub finding: String,
-    /// What to write in the code to keep the stored name, such as "give it `Field(…, name="total")`".
+    /// What to write in the code to keep the stored name, such as "mark it with `#[stored("total")]`".
     pub remedy: String,
     /// Whether the code spells out each new stored name, as the remedy of an earlier rename does.
     #[serde(skip)]

@@ -204,7 +204,8 @@ impl<A> Windows<A> {
     }
 
     /// Sets how long a device that sends timestamps may be silent before a timer starts to close its windows.
-    /// The default is two minutes. A later reading still closes a window at once.
+    /// The default is two minutes. Later readings still close a window at once, but a single one that jumps
+    /// ahead by more than a step waits for a second.
     ///
     /// # Panics
     /// If the silence is over 366 days. In a `const` this fails at compile time.

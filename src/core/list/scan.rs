@@ -265,7 +265,11 @@ impl Operand {
     /// Returns `None` if the condition's value does not suit its field.
     fn new(selection: &Selection, condition: &Condition, zone: &TimeZone) -> Option<Self> {
         let Condition { field, operator, value } = condition;
-        let key = |kind| SortKey::new(kind, &value.to_string(), zone).map(Self::Key);
+        let key = |kind: &Kind| {
+            // A stored struct lacks the attributes that its type has gained since, so equal ones may differ.
+            let is_struct = *kind == Kind::Struct && !value.is_null();
+            if is_struct { None } else { SortKey::new(kind, &value.to_string(), zone).map(Self::Key) }
+        };
         match selection.kind_of(field) {
             kind if *operator != Operator::Contains => key(kind),
             Kind::Text => Some(Self::Part(value.as_str()?.to_lowercase())),

@@ -22,6 +22,7 @@ use fogfun_cluster::peer_info::PeerInfo;
 use fogfun_cluster::{
     BoardId, Member, MemberInput, MemberSettings, NewLeaderContext, RaftInput, ReplicatedInput, membership,
 };
+use fogfun_core::admin::status::HostStatus;
 use fogfun_core::backoff::ticks;
 use fogfun_core::support::ClusterCapabilities;
 use fogfun_core::value::key_group::Placement;
@@ -58,6 +59,8 @@ use crate::connections::listener::relay::RelayState;
 use crate::connections::relay_probe::{RelayActivity, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::admin;
+#[cfg(feature = "page")]
+use crate::operator::page::standby::StandbyPage;
 use crate::programs::ProgramRunner;
 use crate::room::RoomWatch;
 use crate::{clock_file, compute, sensors};
@@ -67,8 +70,6 @@ pub struct ClusterOptions {
     pub key: ClusterKey,
     /// Names or addresses of the boards, possibly including this one.
     pub peers: Vec<String>,
-    /// Whether `peers` names this machine, so that other boards may run on it.
-    pub shares_machine: bool,
     /// The port on which this board listens for the others.
     pub port: u16,
     /// The number of boards that form the initial cluster.
@@ -100,10 +101,15 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
         open::open(&start, &others, &supervisor)?;
 
     let reload = start.reload.clone();
-    // If other boards may run on this machine, a follower leaves the live page's port closed, because the
-    // active board needs it.
-    let page = if others.shares_machine { None } else { start.page };
-    let host_status = start::host_status(&recovered, &start.board);
+    #[cfg(feature = "page")]
+    let page = start.page.and_then(|address| StandbyPage::open(address, &start.data));
+    // The page keeps its port when this board becomes the active one.
+    let page_address = cfg_select! {
+        feature = "page" => page.as_ref().map(StandbyPage::address),
+        _ => None,
+    };
+    let start = StartOptions { page: page_address.or(start.page), ..start };
+    let host_status = HostStatus { page: page_address, ..start::host_status(&recovered, &start.board) };
     let store_path = StoreHandle::default();
     let snapshots =
         SnapshotSource::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
@@ -118,11 +124,19 @@ pub fn serve(start: StartOptions, others: ClusterOptions) -> Result<(), RunError
     board.start_compute(&mut services, BoardId(standing.links.board()))?;
     board.listen_to_operator(&services, reload.as_ref())?;
     let store_thread = board.spawn_store(&services, store)?;
-    let member_thread = board.spawn_member(&services, &others, &recovered, standing)?;
+    let member_thread = board.spawn_member(&services, &others, &recovered, standing, page_address)?;
     supervisor.ready();
 
     let follower = FollowerLoop::new(&board, &services, snapshots, host_status);
-    let relaying = or(board.pass_clients_on(ports.as_ref()), board.serve_http(&services, page));
+    let serving_page = async {
+        #[cfg(feature = "page")]
+        if let Some(page) = page {
+            page.serve(&services.inboxes.main).await;
+        }
+        std::future::pending().await
+    };
+    let serving_http = async { match or(board.http_relay.run(), serving_page).await {} };
+    let relaying = or(board.pass_clients_on(ports.as_ref()), serving_http);
     let following = or(follower.wait_for_lead(), or(relaying, board.probe_relays()));
     let elected = smol::block_on(board.executor.run(following));
     let served = match elected {
@@ -256,6 +270,7 @@ impl BoardContext {
         others: &ClusterOptions,
         recovered: &RecoveredState,
         standing: MemberStartupState,
+        page: Option<SocketAddr>,
     ) -> Result<JoinHandle<()>, SpawnError> {
         let commands = Arc::clone(&self.commands);
         let emit = Box::new(move |output| commands.push(MemberCommand::Copier(output)));
@@ -267,7 +282,8 @@ impl BoardContext {
         };
         let copy_jobs = copier.spawn().map_err(SpawnError)?;
 
-        let settings = self.member_settings(services, others, recovered, &standing);
+        let mut settings = self.member_settings(services, others, recovered, &standing);
+        settings.about.page = page;
         let router = ReportRouter::new(self, services, copy_jobs);
         let markers = Arc::clone(&services.markers);
         let journal = services.journal.clone();
@@ -328,6 +344,7 @@ impl BoardContext {
                 died_on: suspects.map(|of| (of.address_hash, of.message_hash, of.ends)).collect(),
                 code: Some(Vec::new()),
                 repaired_ms: Some(repairs.at_ms),
+                has_calls: services.journal.has_files().then_some(true),
                 twin_of: standing.is_twin.then_some(BoardId(recovered.identity)),
                 listener_port: listener.map(|listener| listener.port),
                 listener_address: listener.and_then(|it| it.address).filter(|it| !it.is_unspecified()),
@@ -361,21 +378,6 @@ impl BoardContext {
         };
         let report = |why| self.commands.input(MemberInput::RelayFailure(why));
         match probe(look, report).await {}
-    }
-
-    /// Forwards HTTP clients to the active board, and serves a notice with that board's name at the page's
-    /// address. Never returns.
-    #[cfg_attr(not(feature = "page"), expect(unused_variables, reason = "only the page needs them"))]
-    async fn serve_http(
-        &self,
-        services: &EarlyServices,
-        page: Option<SocketAddr>,
-    ) -> Result<Option<LeaderStartupState>, String> {
-        let notice = cfg_select! {
-            feature = "page" => crate::operator::page::notice::serve(page, &self.data, &services.inboxes.main),
-            _ => std::future::pending(),
-        };
-        match or(self.http_relay.run(), notice).await {}
     }
 
     /// Builds the node and runs it. It continues where the last leader stopped, as after a crash.

@@ -1,6 +1,6 @@
 //! Which call a search names as the cause of another, when equal messages wait in a mailbox.
 
-use fogfun_core::admin::CallEntry;
+use fogfun_core::admin::{CallEntry, ended};
 use fogfun_core::state::value::CallId;
 
 use super::*;
@@ -235,4 +235,62 @@ fn each_search_names_the_true_causes_in_a_random_history() {
         check(CallQuery { until_unix_ms: Some(end * 1000), ..all() }, &|second| second <= end);
         check(CallQuery { since_unix_ms: Some(end * 1000), ..all() }, &|second| second >= end);
     }
+}
+
+#[test]
+fn an_alarm_keeps_its_cause_when_the_budget_is_spent() {
+    const BYTES_MAX: u64 = 2 * 1024 * 1024;
+    let data = Data::new();
+    let writer = begin(&data, BYTES_MAX, 1);
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut reading = |text: &str, id: u64| {
+        let noise: String = std::iter::repeat_with(|| random.alphanumeric()).take(800).collect();
+        let call = call(0, None, "room", &format!("{text} {noise}"), sends("x", "cold", None));
+        changed(&call, |call| call.id = CallId::new(id))
+    };
+
+    for round in 0..24 * 12 {
+        let id = data.now().boot_ms * 1000 + 1;
+        let mut calls: Vec<_> = (1..20).map(|number| reading("usual", id + number)).collect();
+        if round % 6 == 2 {
+            let alarm = changed(&call(0, Some("room"), "x", "alarm!", Vec::new()), |call| {
+                call.is_rare = Some(true);
+                call.messages[0].cause = CallId::new(id);
+            });
+            // The cause may be handed over after its effect.
+            let mut pair = [reading("smoke", id), alarm];
+            pair.rotate_left(round / 6 % 2);
+            calls.extend(pair);
+        }
+        writer.append(&at_present(&data, &calls.concat()));
+        data.pass(SEGMENT_MS / 3);
+        writer.write_due();
+    }
+
+    assert!(writer.status().unwrap().stored_bytes <= BYTES_MAX / 2);
+    let all = CallQuery { calls_max: Some(1_000), ..CallQuery::default() };
+    let alarms = search(&data, Some(&writer), all.clone()).calls;
+    assert_eq!(alarms.iter().filter(|alarm| alarm.causes.len() == 1).count(), 48);
+    let smoke =
+        search_for("room", &data, Some(&writer), CallQuery { text: Some("smoke".into()), ..all }).calls;
+    assert!(smoke.iter().filter(|call| call.left_out == 1).count() > 10);
+}
+
+#[test]
+fn a_chain_passes_over_the_markers_of_an_ended_object_and_says_if_it_is_cut() {
+    let chain_of = |value: TypedValue| {
+        let step = |second| {
+            let call = caused(&call(second, Some("x"), "x", "", Vec::new()), second, Some(second - 1));
+            changed(&call, |call| call.messages[0].value = value.clone())
+        };
+        let record = caused(&call(1, None, "x", "paid", Vec::new()), 1, None);
+        let data = stored(vec![[record].into_iter().chain((2..40).map(step)).flatten().collect()]);
+        search(&data, None, CallQuery::default()).calls.remove(0)
+    };
+
+    let marker = br#"{"name": "f4240-1f", "role": "marker", "values": []}"#;
+    let last = chain_of(TypedValue::new(ended::TYPENAME, [&marker[..], b"\n"].concat()));
+    assert_eq!((cause_seconds(&last), last.has_more_causes), (vec![1], false));
+    let last = chain_of("again".into());
+    assert_eq!((last.causes.len(), last.has_more_causes, last.has_unknown_cause), (16, true, false));
 }

@@ -2,6 +2,8 @@
 
 use fogfun_core::admin::AdminValue;
 use fogfun_core::admin::objects::Declarations;
+use fogfun_core::journal::StoredState;
+use fogfun_core::state::value::to_cbor;
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::json;
 
@@ -224,5 +226,43 @@ fn a_steady_field_has_a_flat_line_until_it_expires() {
         let found = charted(&calls, 10, query);
         assert_eq!(line(&found, "set_point"), [(5, Some(25.0)), (9, Some(25.0))]);
         assert_eq!(line(&found, "level"), [(5, Some(3.0)), (8, None), (9, None)]);
+    }
+}
+
+fn baseline_at(second: u64, states: Option<&[(&str, &str)]>) -> Vec<u8> {
+    let stored = |(name, value): &(&str, &str)| {
+        let RecordedEffect::State { after, .. } = state(name, value, None, None) else { unreachable!() };
+        StoredState { name: (*name).to_owned(), subkey: Vec::new().into(), value: after.unwrap() }
+    };
+    let states = states.map(|states| states.iter().map(stored).collect());
+    let event = JournalEvent::Baseline(StateBaseline { address: address("x"), states, timers: Vec::new() });
+    to_cbor(&JournalEntry { runtime_us: second * 1_000_000, unix_ms: second * 1000, event })
+}
+
+/// The value of `level` at each of the seconds from 1 to 9. It is 1 from the start, and the journal has a gap
+/// at the second 4.
+fn levels_around_a_gap(before: Vec<u8>, after: &[Vec<u8>]) -> Vec<Option<f64>> {
+    let gap =
+        JournalEntry { runtime_us: 4_000_000, ..JournalEntry::gap(4_000, 5_000, GapCause::Interrupted) };
+    let calls = [&[before, reading(3), to_cbor(&gap)], after, &[reading(9)]].concat();
+    let line = line(&charted(&calls, 10, CallQuery::default()), "level");
+    (1..=9).map(|second| line.iter().rfind(|(at, _)| *at <= second).and_then(|(_, value)| *value)).collect()
+}
+
+#[test]
+fn beyond_a_gap_a_line_has_the_true_value_or_none() {
+    let written = write(1, "level", None, "1");
+    let steady = [baseline_at(1, Some(&[("level", "1")])), reading(1)].concat();
+    let one_then = |later: [Option<f64>; 4]| [&[Some(1.0); 5][..], &later].concat();
+
+    for before in [written, steady] {
+        let around = |after: &[Vec<u8>]| levels_around_a_gap(before.clone(), after);
+        let two = baseline_at(6, Some(&[("level", "2")]));
+        assert_eq!(around(&[two.clone(), reading(6)]), one_then([Some(2.0); 4]));
+        assert_eq!(around(&[baseline_at(6, Some(&[("set_point", "5")])), reading(6)]), one_then([None; 4]));
+        assert_eq!(around(&[baseline_at(6, None), reading(6)]), one_then([None; 4]));
+
+        let back_to_one = write(8, "level", Some("2"), "1");
+        assert_eq!(around(&[two, reading(6), back_to_one]), one_then([2.0, 2.0, 1.0, 1.0].map(Some)));
     }
 }

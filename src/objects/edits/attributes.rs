@@ -17,6 +17,8 @@ pub(super) struct RenamedAttribute {
     /// The attribute's name in the code, after that of its dataclass.
     pub(super) title: String,
     pub(super) part: RenamedPart,
+    /// The first of the new attributes.
+    pub(super) heir: Option<Attribute>,
 }
 
 /// A part of a field, in the old or the new code.
@@ -66,6 +68,7 @@ impl<'a> AttributeSearch<'a> {
             {
                 self.found.push(RenamedAttribute {
                     title: name.to_owned(),
+                    heir: None,
                     part: RenamedPart::Position { old, new },
                 });
             }
@@ -123,6 +126,7 @@ impl<'a> AttributeSearch<'a> {
                 let title = format!("{owner}.{}", attribute.name);
                 self.found.push(RenamedAttribute {
                     title,
+                    heir: new.get(&new_keys[0]).cloned(),
                     part: RenamedPart::Attribute { old: key.clone(), new: new_keys },
                 });
             }

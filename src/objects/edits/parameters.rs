@@ -20,7 +20,9 @@ pub(super) fn problems(
     for (position, old) in before.iter().enumerate() {
         let new = if old.is_named || !old.is_positional {
             let Some(new) = by_key(&old.key) else {
-                let remedy = language.keep_parameter(&old.key);
+                let is_new = |new: &&DeclaredParameter| before.iter().all(|it| it.key != new.key);
+                let heir = now.iter().filter(is_new).find(|new| new.shape == old.shape);
+                let remedy = language.keep_parameter(&old.key, heir);
                 problems.push(format!(
                     "{failing}, because `{}` is gone. If you have renamed it, {remedy}",
                     old.name

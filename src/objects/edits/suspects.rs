@@ -17,7 +17,7 @@ use fogfun_core::admin::suspected_rename::RenamedPart;
 
 use super::attributes::RenamedAttribute;
 use super::defaults::{are_equal, read_default};
-use super::{ClassComparison, DeclarationChange, at};
+use super::{ClassComparison, DeclarationChange, at, only_new};
 use crate::declarations::{DeclaredClass, DeclaredField};
 use crate::shape::Shape;
 
@@ -136,11 +136,11 @@ impl ClassComparison<'_> {
         field: &DeclaredField,
         attribute: RenamedAttribute,
     ) -> SuspectedRename {
-        let RenamedAttribute { title, part } = attribute;
+        let RenamedAttribute { title, part, heir } = attribute;
         let what = format!("the attribute {title} in {}.{}", self.now.name, field.name);
         let (finding, remedy) = match &part {
             RenamedPart::Attribute { old, new } => {
-                (finding(&field.place, &what, new), self.now.language.keep_attribute(old))
+                (finding(&field.place, &what, new), self.now.language.keep_attribute(old, heir.as_ref()))
             }
             _ => (
                 at(&field.place, &format!("{what} has moved, although a `NamedTuple` is stored by position")),
@@ -169,7 +169,9 @@ impl ClassComparison<'_> {
                     state\", because they do not fit the new type"
                 .to_owned();
         }
-        self.now.language.keep_field(state)
+
+        let heir = self.heirs_of_field(field).first().and_then(|heir| self.now.fields.get(heir.state));
+        self.now.language.keep_field(state, heir.or_else(|| only_new(&self.before.fields, &self.now.fields)))
     }
 
     /// Returns the new field of another class that has taken the topic of `field`, and that class's type.

@@ -137,7 +137,10 @@ impl<'a> TypeComparison<'a> {
                     let path = format!("{path}.{}", reader.name);
                     problems.extend(self.problems(&attribute.shape, &reader.shape, &path));
                 }
-                None => problems.push(self.language.lost_attribute(&attribute.name, key, path)),
+                None => {
+                    let heir = with_new_key().find(|it| it.shape == attribute.shape);
+                    problems.push(self.language.lost_attribute(&attribute.name, key, path, heir));
+                }
             }
         }
 
@@ -175,7 +178,7 @@ impl<'a> TypeComparison<'a> {
         match (old, new) {
             (Kind::F32 | Kind::Timedelta, Kind::Float) | (Kind::F32 | Kind::Float, Kind::Decimal) => true,
             (Kind::Date, Kind::Timestamp) => self.language == Language::Python,
-            (Kind::Date, Kind::CivilDateTime) => true,
+            (Kind::Date, Kind::CivilDateTime) | (Kind::Time, Kind::Span) => true,
             // Rust has no `Decimal` or `timedelta`, so a string or float stored by Rust may have meant one.
             (Kind::Text, Kind::Decimal) | (Kind::Float, Kind::Timedelta) => self.former == Language::Rust,
             (

@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::declarations::Language::{self, Python, Rust};
-use crate::shape::{Kind, Shape};
+use crate::declarations::{DeclaredField, DeclaredParameter};
+use crate::shape::{Attribute, Kind, Shape};
 
 impl Language {
     /// Returns the former name of a Python application if it was renamed. That name is the namespace of its
@@ -35,10 +36,15 @@ impl Language {
         }
     }
 
-    pub(super) fn keep_field(self, state: &str) -> String {
-        match self {
-            Python => format!("give it `Field(…, name=\"{state}\")`"),
-            Rust => format!("mark it with `#[stored(\"{state}\")]`"),
+    /// `heir` is the field that has probably taken the place of the one with this state.
+    pub(super) fn keep_field(self, state: &str, heir: Option<&DeclaredField>) -> String {
+        let name = format!("name={}", Value::from(state));
+        match (self, heir.and_then(|heir| heir.renamed_line.as_ref())) {
+            (Python, Some(line)) => {
+                format!("write `{}`, with `from fogfun import Field`", line.replace("name=…", &name))
+            }
+            (Python, None) => format!("add `{name}` to the arguments of its `Field`"),
+            (Rust, _) => format!("mark it with `#[stored(\"{state}\")]`"),
         }
     }
 
@@ -63,16 +69,16 @@ impl Language {
         }
     }
 
-    pub(super) fn keep_attribute(self, key: &str) -> String {
+    pub(super) fn keep_attribute(self, key: &str, heir: Option<&Attribute>) -> String {
         match self {
-            Python => format!("write `Annotated[…, Key(\"{key}\")]` as its type"),
+            Python => keep_key(key, heir.and_then(|heir| heir.renamed_line.as_deref())),
             Rust => format!("mark it with `#[serde(alias = \"{key}\")]`"),
         }
     }
 
-    pub(super) fn keep_parameter(self, key: &str) -> String {
+    pub(super) fn keep_parameter(self, key: &str, heir: Option<&DeclaredParameter>) -> String {
         match self {
-            Python => format!("write `Annotated[…, Key(\"{key}\")]`"),
+            Python => keep_key(key, heir.and_then(|heir| heir.renamed_line.as_deref())),
             Rust => format!("name it `{key}` until the old calls have run"),
         }
     }
@@ -93,7 +99,13 @@ impl Language {
 
     /// Returns the warning for a removed attribute. A Python dataclass keeps its stored values, but a Rust
     /// struct erases them.
-    pub(super) fn lost_attribute(self, name: &str, key: &str, path: &str) -> String {
+    pub(super) fn lost_attribute(
+        self,
+        name: &str,
+        key: &str,
+        path: &str,
+        heir: Option<&Attribute>,
+    ) -> String {
         let harm = match self {
             Python => {
                 format!("the attribute `{name}` of {path} is gone, so its stored values would not be read")
@@ -103,7 +115,7 @@ impl Language {
                  change would erase them"
             ),
         };
-        format!("{harm}. If you have renamed it, {}", self.keep_attribute(key))
+        format!("{harm}. If you have renamed it, {}", self.keep_attribute(key, heir))
     }
 
     pub(super) fn type_text(self, shape: &Shape) -> String {
@@ -142,6 +154,15 @@ impl Language {
         };
         values.map(text).collect::<Vec<_>>().join(" | ")
     }
+}
+
+fn keep_key(key: &str, renamed_line: Option<&str>) -> String {
+    let key = format!("Key({})", Value::from(key));
+    let edit = match renamed_line {
+        Some(line) => format!("write `{}`", line.replace("Key(…)", &key)),
+        None => format!("annotate its type with `{key}`"),
+    };
+    format!("{edit}, with `from typing import Annotated` and `from fogfun import Key`")
 }
 
 fn rust_name(kind: &Kind) -> String {

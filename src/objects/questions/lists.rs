@@ -1,5 +1,6 @@
 //! [`Selection`] asks for the objects of a type, and [`Found`] is the answer. The node evaluates it.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use fogfun_core::admin::AdminValue;
@@ -8,6 +9,7 @@ use fogfun_core::support::{DataFeature, LAST_RELEASE};
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::question::{QUESTION_TYPENAME, RawAnswer};
 use fogfun_core::{Address, Context, FunctionError, TypeName};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -91,13 +93,29 @@ impl<R> Selection<R> {
     }
 }
 
-impl<R> Single for Selection<R> {
+impl<R: DeserializeOwned> Single for Selection<R> {
     type Result = Found<R>;
 
     fn into_part(self) -> Result<Part> {
         let selection = self.builder?.selection;
         selection.check().map_err(FunctionError::terminal)?;
+
+        let mut tracer = ShapeTracer::default();
+        let row = tracer.shape_of::<R>();
+        check_row(&row, &tracer, &selection)?;
         Ok(Part(PartKind::List(Box::new(selection))))
+    }
+}
+
+/// A field of the row that is not listed would silently be `None`, or its default.
+fn check_row(row: &Shape, tracer: &ShapeTracer, selection: &list::Selection) -> Result {
+    let Shape::Struct(name) = row else { return Ok(()) };
+    let mut keys = tracer.structs.get(name).into_iter().flat_map(BTreeMap::keys);
+    match keys.find(|key| *key != ID_COLUMN && !selection.columns.contains(key)) {
+        Some(key) => Err(FunctionError::terminal(format!(
+            "the rows of {selection} have no `{key}`: add it to `all`, or remove it from the type of the rows"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -130,6 +148,12 @@ impl SelectionBuilder {
     }
 
     fn set_order(&mut self, field: &str) -> Result {
+        if let Some(first) = &self.selection.order {
+            return Err(FunctionError::terminal(format!(
+                "a list has one order, and this one is by `{first}`"
+            )));
+        }
+
         let name = field.strip_prefix('-').unwrap_or(field);
         self.use_field(name)?;
         self.selection.order = Some(name.to_owned());

@@ -44,9 +44,10 @@ const TUPLE_LENGTH_MAX: usize = 16;
 const TEXTS: [(Kind, &str); 8] = [
     (Kind::Text, "any text"),
     (Kind::Date, "2000-01-01"),
+    // A duration also reads a time of day.
+    (Kind::Span, "PT1S"),
     (Kind::Time, "07:30:00"),
     (Kind::Timestamp, "2000-01-01T00:00:00Z"),
-    (Kind::Span, "PT1S"),
     (Kind::Decimal, "1"),
     (Kind::IpAddress, "127.0.0.1"),
     (Kind::Uuid, "00000000-0000-0000-0000-000000000000"),
@@ -189,7 +190,13 @@ impl TypeWalk<'_> {
             let name = self.field_of_alias(key, &field).unwrap_or_else(|| key.to_owned());
             (
                 key.to_owned(),
-                Attribute { default: None, is_required: required.contains(&name), name, shape: field.shape },
+                Attribute {
+                    default: None,
+                    renamed_line: None,
+                    is_required: required.contains(&name),
+                    name,
+                    shape: field.shape,
+                },
             )
         });
         let attributes = attributes.collect();
@@ -238,6 +245,7 @@ impl TypeWalk<'_> {
             let name = self.tracer.add_struct(&format!("{}::{variant}", named.name));
             let attribute = Attribute {
                 default: None,
+                renamed_line: None,
                 name: variant.to_owned(),
                 shape: content.shape,
                 is_required: true,

@@ -236,6 +236,7 @@ impl HashBuffer {
                         ChannelItem::IdQuery(_)
                         | ChannelItem::IdPage(_)
                         | ChannelItem::Scan(_)
+                        | ChannelItem::Cause(_)
                         | ChannelItem::SessionUpdate(_)
                         | ChannelItem::Move(_)
                         | ChannelItem::Outrun(_)

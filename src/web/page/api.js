@@ -24,12 +24,20 @@ export const explain = (error) => (error.status ? error.message : "The board doe
  * Returns the parsed answer: `get("ids", { find: "kitchen" }, signal)`. Throws `Refused` for an error
  * response, and another error if there is no response.
  */
-export const get = (path, query, signal, msMax) => ask(urlOf(path, query), {}, signal, msMax);
+export async function get(path, query, signal, msMax) {
+    try {
+        return await ask(urlOf(path, query), {}, signal, msMax);
+    } catch (error) {
+        if (!error.answer?.is_standby) throw error;
+        // A standby has a few routes of its own.
+        return ask(urlOf(path, query, "standby/"), {}, signal, msMax);
+    }
+}
 
 /** Moves an id from the path into the query, because Home Assistant's proxy decodes the path. */
-function urlOf(path, query) {
+function urlOf(path, query, prefix = "") {
     const [, route = path, rest] = path.match(/^(calls|corrections|messages|state|why)\/(.*)/) ?? [];
-    return `v1/${route}${queryOf({ path: rest, ...query })}`;
+    return `v1/${prefix}${route}${queryOf({ path: rest, ...query })}`;
 }
 
 /** The path of an id in API requests. */

@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { h } from "./dom.js";
-import { few, many, sentence, span, withData } from "./words.js";
+import { boardLink, few, many, sentence, span, withData } from "./words.js";
 
 let boards = null;
 
@@ -25,9 +25,11 @@ export default {
                 `Processing stops if fewer than ${few(majority(boards), "board")} are available. Open the page of another board: `,
                 boards.filter((board) => !board.is_here).map(({ name }) => name).join(", "), ".")];
         }
-        return [heading, h("p.lead", spare(boards)), h("section", h("table.boards", h("tbody", boards.map(row))))];
+        return [heading, h("p.lead", spare(boards)), boardTable(boards)];
     },
 };
+
+export const boardTable = (all) => h("section", h("table.boards", h("tbody", all.map(row))));
 
 /** Offers the two ways to protect the state of a single board. */
 const alone = ({ name, computes }, page) => [
@@ -61,13 +63,14 @@ function spare(all) {
     return `If ${few(more, "board fails", "boards fail")}, the others continue automatically.`;
 }
 
-function row({ name, serves, is_here: isHere, lacks, keeps_no_copy: keepsNone, cannot_serve: cannotServe, flaw, away_ms: away, heard_by: others, computes }) {
+function row(board) {
+    const { name, serves, is_here: isHere, lacks, keeps_no_copy: keepsNone, cannot_serve: cannotServe, flaw, away_ms: away, heard_by: others, computes } = board;
     let copy = lacks ? `standby, ${many(lacks, "epoch")} behind` : "standby, up to date";
     if (flaw) copy = flaw;
     if (cannotServe) copy = "standby, cannot serve";
     if (keepsNone) copy = "cannot write to its disk";
     if (serves) copy = "active";
     return h("tr",
-        h("td", h("strong", name), isHere && " (this\u00a0one)"),
+        h("td", h("strong", isHere ? name : boardLink(board)), isHere && " (this\u00a0one)"),
         away == null ? h("td", copy, computes && h("div.small.soft", `Computes: ${computes}`)) : h("td", h("span.need", "unreachable"), ` for ${span(away)}${others.length ? `, but ${others.join(" and ")} can reach it` : ""}`));
 }

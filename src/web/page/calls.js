@@ -1,9 +1,9 @@
-// The parts of a call that several views show, and the last calls in the view of one id.
+// The parts of a call that several views show, and the last calls in the view of one id. The node words them.
 
 import { get, pathOf } from "./api.js";
 import { h } from "./dom.js";
-import { differences, fieldOf, inFull, inWords, labelled } from "./values.js";
-import { callLink, exactly, now, number, say, senderOf } from "./words.js";
+import { readable } from "./values.js";
+import { callLink, exactly, now, number, say, span, way } from "./words.js";
 
 const CALLS_MAX = 5;
 const CHANGES_MAX = 3;
@@ -21,22 +21,31 @@ export async function ask({ type, id }, lastMs, signal) {
     known = { path, askedMs, calls };
 }
 
-export function show({ type, id }, ofClass) {
+export function show({ type, id }) {
     if (known?.path !== `why/${pathOf(type, id)}`) return null;
-    const rows = known.calls.map((call) => ({ call, element: row(call, ofClass) }));
+    const rows = known.calls.map((call) => ({ call, element: recent(call) }));
     return [h("h3", "Last calls"), rows.length ? foldIdle(rows) : h("p.state", "None is recorded on this board.")];
 }
 
-function row(call, ofClass) {
-    const { at_ms: at, from, causes, changes, failed, refused, skipped } = call;
-    const problem = failed ?? refused ?? skipped;
-    const outcome = problem == null
-        ? changedParts(changes, ofClass).slice(0, CHANGES_MAX).map(([name, , word]) => h("span", h("i", name), word ?? "cleared"))
-        : h("span.need", failed == null ? "Not handled: " : "Failed: ", say(problem));
-    return h("div.state.recent",
-        h("time.soft", exactly(at)),
-        h("div", received(call), " ", h("small.soft", senderOf(from, causes[0])), h("div.pairs.small", outcome)));
-}
+const recent = ({ at_ms: at, row }) => h("div.state.recent",
+    h("time.soft", exactly(at)),
+    h("div", line(row.message), " ", h("small.soft", line(row.sender)),
+        h("div.small", row.problems.length ? row.problems.map(problemRow) : row.changes.slice(0, CHANGES_MAX).map(changeRow))));
+
+const SPANS = {
+    plain: String,
+    soft: (text) => h("span.soft", text),
+    strong: (text) => h("strong", text),
+    name: (text) => h("bdi", text),
+    link: ({ text, type, id, order, rank }) => h("a", { href: way("why", type, id, { order, rank }) }, h("bdi", text)),
+    time: exactly,
+    delay: (ms) => h("span.soft", span(ms)),
+};
+
+/** Renders a line of a row: `[{ soft: "to " }, { strong: "lamp/set" }, …]`. */
+export const line = (spans) => spans.flatMap(Object.entries).map(([kind, content]) => SPANS[kind](content));
+export const changeRow = (change) => h("p", line(change.line));
+export const problemRow = (text) => h("p.need", say(text));
 
 /** Whether a call has succeeded without any effect. */
 export const isIdle = (call) => call != null
@@ -58,31 +67,13 @@ const folded = (run) => h("details.idle", { key: `idle ${run[0].element.key}` },
     h("summary", `${number(run.length)} calls without any effect, ${exactly(run.at(-1).call.at_ms)} to ${exactly(run[0].call.at_ms)}`),
     run.map(({ element }) => element));
 
-export const received = ({ method, message }) => (method ? `${method}(${inWords(message)})` : inWords(message));
-
-/** A state's name, and the entry's key if it is a table. */
-export const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : name);
-
-/** Lists what these writes have changed, as `[name, was, now]`. */
-export const changedParts = (changes, ofClass) => changes.flatMap((change) => {
-    const field = fieldOf(ofClass, change.name);
-    const name = field?.label ?? field?.name ?? change.name;
-    // A default of None is not stored.
-    const unstored = field && !field.default ? { json: null, text: "null" } : null;
-    const named = (value) => (value ? labelled(value, field?.choices) : unstored);
-    return differences({ ...change, was: named(change.was), now: named(change.now) })
-        .map(([part, was, after]) => [part || placeOf({ ...change, name }), was, after]);
-});
-
-export const changeRow = ([name, was, after]) => h("p", h("span.soft", name), " ",
-    after == null ? "cleared" : [was != null && `${was} → `, h("strong", after)]);
-
-/** One step of a chain of causes. The next step has sent its message. */
-const causeRow = (cause, i, chain) => h("li", h("time", exactly(cause.at_ms)), " ", callLink(cause), " received ",
+/** One step of a chain of causes. A record is shown in full, because any of its fields may have mattered. */
+const causeRow = (cause) => h("li", h("time", exactly(cause.at_ms)), " ", callLink(cause), " received ",
     cause.batch_size > 1
         ? `a batch of ${cause.batch_size} messages`
-        : [h("code", cause.method && `${cause.method} `, cause.message.call ?? inFull(cause.message)), ", ", senderOf(cause.from, chain[i + 1])]);
+        : [h("code", cause.message.call ? line(cause.row.message) : [cause.method && `${cause.method} `, readable(cause.message)]), ", ", line(cause.row.sender)]);
 
-/** Lists the steps of a call's chain, and says so if the journal does not have its beginning. */
+/** Lists the steps of a call's chain, and says so if they do not reach its beginning. */
 export const causeList = (steps, call) => h("ol", steps.map(causeRow),
-    call.has_unknown_cause && h("li.soft", "The journal cannot name the call that came before."));
+    call.has_unknown_cause && h("li.soft", "The journal cannot name the call that came before."),
+    call.has_more_causes && h("li.soft", "Earlier calls are not listed. The last link leads to them."));

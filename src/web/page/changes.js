@@ -2,10 +2,9 @@
 // page asks only after a click or a new change.
 
 import { explain, get, pathOf } from "./api.js";
-import { causeList, changedParts, changeRow } from "./calls.js";
+import { causeList, changeRow, line } from "./calls.js";
 import { h } from "./dom.js";
 import { COMMIT_MS_MAX, SEARCH_MS_MAX } from "./search.js";
-import { inState, labelled } from "./values.js";
 import { ago, exactly, now, saySentence, unrecorded } from "./words.js";
 
 /** The most changed parts of a structure that are shown. */
@@ -73,21 +72,21 @@ export function show(field, page) {
 function told(field, { calls: [call], gaps, expired: [expiry], since_ms: since }, page) {
     const gap = gaps.find(({ is_clock_step: isClockStep }) => !isClockStep);
     return [
-        expiry && h("p", `It expired at ${exactly(expiry.at_ms)}. It was ${inState(labelled(expiry.was, field.choices))}.`),
+        expiry && h("p", `${exactly(expiry.at_ms)}: `, line(expiry.line)),
         call
             ? changeOf(field, call)
-            : h("p", since == null ? "This board has no journal." : `No change of ${field.label ?? field.name} is recorded since ${exactly(since)}.`,
+            : h("p", since == null ? "This board has no journal." : `No changes to ${field.label ?? field.name} have been recorded since ${exactly(since)}.`,
                 unrecorded(null, page)),
         gap && h("p.need", `It may have changed in a gap of the journal, from ${exactly(gap.from_ms)} to ${exactly(gap.to_ms)}: `, saySentence(gap.cause)),
     ];
 }
 
 function changeOf(field, call) {
-    const changes = call.changes.filter((change) => change.name === field.name && !change.is_unchanged);
+    const changes = call.row.changes.filter(({ state }) => state === field.name);
     return [
         h("p", h("strong", `Last recorded change at ${exactly(call.at_ms)}`), `, ${ago(call.at_ms)}`),
         changes.length
-            ? changedParts(changes, { fields: [field] }).slice(0, PARTS_MAX).map(changeRow)
+            ? changes.slice(0, PARTS_MAX).map(changeRow)
             : h("p.soft", "The call wrote too many states to show this one."),
         h("div.causes.small", h("span.soft", "Caused by"), causeList([call, ...call.causes], call)),
     ];

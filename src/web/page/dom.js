@@ -23,6 +23,8 @@ export const find = (selector) => document.querySelector(selector);
  */
 export const singleClick = (handler) => (event) => (event.detail > 1 ? event.preventDefault() : handler?.());
 
+export const onEscape = (close) => (event) => event.key === "Escape" && !event.isComposing ? close() : undefined;
+
 export const searchField = (key, label, value, oninput, ...more) => h("div.find", { key, role: "search" },
     h("input", { id: "find", type: "search", placeholder: label, "aria-label": label, value, autocomplete: "off", spellcheck: "false", oninput }),
     more);

@@ -3,7 +3,7 @@
 
 import { OBJECT_MS_MAX, change, explain, get, pathOf } from "./api.js";
 import * as lastChange from "./changes.js";
-import { find, h, singleClick } from "./dom.js";
+import { find, h, onEscape, singleClick } from "./dom.js";
 import { choiceOf, inFull, plainOf } from "./values.js";
 import { say } from "./words.js";
 
@@ -67,7 +67,7 @@ export function show(label, current, page) {
     return h("div.state", { key: `${path} edited` },
         h("span.soft", label),
         h("span.small.soft", "current value: ", h("code", short(current && inFull(current)))),
-        h("form", { onsubmit },
+        h("form", { onsubmit, onkeydown: onEscape(close) },
             choices
                 ? choiceField(control)
                 : h("textarea", { ...control, rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false", onkeydown: saveOnEnter }),
@@ -123,11 +123,14 @@ async function submit(text, page) {
     redraw(edit.path, page);
 }
 
-async function undo(edit, before, now, page) {
+/** A refused undo can be tried again. If the value has changed since the edit, that overwrites it. */
+async function undo(edit, before, expected, page) {
     try {
-        await save(edit, before, now, page);
+        await save(edit, before, expected, page);
     } catch (error) {
-        outcome = { path: edit.path, said: explainChange(error) };
+        const hasChanged = error.status === 409;
+        const reason = hasChanged ? "The value has changed since. Undo again to overwrite it" : explainChange(error).replace(/\.$/, "");
+        outcome = { path: edit.path, said: `${reason}. Before:`, before, undo: () => undo(edit, before, hasChanged ? undefined : expected, page) };
     }
     redraw(edit.path, page);
 }

@@ -152,11 +152,14 @@ function found(page) {
     ];
 }
 
-const row = ({ type, id, last_ms: last, trouble, states }, ofClass, page) => h("li", { key: `${type}/${id}` },
-    h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
-        h("span.id", h("span.soft", prefixOf({ type, id })), h("strong", h("bdi", id))),
-        h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ cell }) => cell) : states).map(summary)),
-        table.lastCall("span.when", trouble, last)));
+function row(entry, ofClass, page) {
+    const { type, id, states } = entry;
+    return h("li", { key: `${type}/${id}` },
+        h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
+            h("span.id", h("span.soft", prefixOf({ type, id })), h("strong", h("bdi", id))),
+            h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ cell }) => cell) : states).map(summary)),
+            table.lastCall("span.when", entry)));
+}
 
 /** Summarises a state: an object by its fields, and any other as its cell. */
 const summary = (state) => {

@@ -3,7 +3,7 @@
 import { change, explain, get } from "./api.js";
 import { find, h, singleClick } from "./dom.js";
 import * as skipped from "./skipped.js";
-import { inFull } from "./values.js";
+import { readable } from "./values.js";
 import { clock, exactly, few, lacking, many, nameOf, number, prefixOf, say, saySentence, sentence, typeName, way } from "./words.js";
 
 const GROUPS_MAX = 50;
@@ -76,7 +76,7 @@ function show(group, page) {
         h("div",
             h("div.letters", letters && { tabindex: 0, role: "region", "aria-label": "Messages" }, h("table", h("tbody", letters
                 ? letters.map((letter) => letterRow(letter, group, page))
-                : h("tr", h("td.soft.small", exactly(last)), h("td", h("code", inFull(newest))))))),
+                : h("tr", h("td.soft.small", exactly(last)), h("td", h("code", readable(newest))))))),
             count > 1 && !letters && h("button.plain.small", { onclick: () => expand(key, page) },
                 count <= LETTERS_MAX ? `Show all ${number(count)}` : `Show the newest ${number(LETTERS_MAX)}`)));
 }
@@ -109,7 +109,7 @@ function letterRow(letter, group, page) {
     const selection = { letter: letter.key };
     return h("tr", { key: letter.key },
         h("td.soft.small", exactly(letter.at_ms)),
-        h("td", h("code", inFull(letter.value)), h("small.soft", originOf(letter, group))),
+        h("td", h("code", readable(letter.value)), h("small.soft", originOf(letter, group))),
         page.mayChange && h("td.small",
             actionButton("button.plain", "Send again", () => act("retry", selection, group, page)), " ",
             actionButton("button.plain", "Drop", () => act("drop", selection, group, page))));

@@ -44,10 +44,11 @@ export default {
 
 const LINKS = { why: "See why", ids: "Open its state", letters: "See the messages", boards: "See the boards", sites: "See the sites" };
 
-const need = ({ headline, detail, advice, since_ms: since, link, command }) => h("li",
+export const need = ({ headline, detail, printed, advice, since_ms: since, link, command }) => h("li",
     h("div", h("strong", saySentence(headline)), " ",
         h("span", since && `Since ${clock(since)}. `, advice && say(advice), !link && command && [" ", h("code", command)]),
-        detail && h("p.small.soft", say(detail))),
+        detail && h("p.small.soft", say(detail)),
+        printed && h("pre.lines", printed)),
     link && h("a", { href: `#${link}` }, LINKS[link.split("/")[0]] ?? "See it"));
 
 /** A note, and no problem: a record without a receiver is often a misspelt topic, but may be intended. */

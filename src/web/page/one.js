@@ -7,8 +7,8 @@ import * as editor from "./editor.js";
 import * as lastChange from "./changes.js";
 import { testMessage } from "./send.js";
 import { fieldsOf } from "./table.js";
-import { exactPairs, inFull, inWords, labelled } from "./values.js";
-import { ago, asSentence, clock, lacking, lastArgument, many, nounOf, number, prefixOf, senderOf, until, way, withData } from "./words.js";
+import { exactPairs, inWords, labelled, readable } from "./values.js";
+import { ago, asSentence, clock, exactly, lacking, lastArgument, many, nounOf, number, prefixOf, senderOf, until, way, withData } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
@@ -19,7 +19,7 @@ const ENDED = "_ended";
 
 /** The board's last answer, with the id's path. */
 let known = null;
-/** The tables of which all entries are shown, by their paths. */
+/** The tables and lists of which all entries are shown, by their paths. */
 const unfolded = new Set();
 /** The result of the last change to a whole id: `{ path, said }`. */
 let outcome = null;
@@ -29,17 +29,26 @@ let removing = null;
 export async function ask(page, signal) {
     if (page.id == null) return;
     const path = `state/${pathOf(page.type, page.id)}`;
-    known = { ...await get(path, null, signal), path };
+    const answer = await get(path, null, signal);
+    for (const { name, items } of answer.states) {
+        const statePath = `${path}/${encodeURIComponent(name)}`;
+        if (items && unfolded.has(statePath)) items.last = (await get(statePath, null, signal)).value.json.map(itemOf).reverse();
+    }
+    known = { ...answer, path };
     page.draw();
     await calls.ask(page, known.last_ms, signal);
 }
+
+const itemOf = (json) => ({ json, text: JSON.stringify(json) });
 
 /** `ofClass` describes the class of the id's function type, if it has one. `listed` is the list's type. */
 export function show(page, ofClass, listed) {
     const title = h("div.head",
         h("h2", h("span.soft", prefixOf(page)), h("bdi", page.id)), h("a.small", { href: way("ids", listed) }, `All ${nounOf(listed)}s`));
     if (known?.path !== `state/${pathOf(page.type, page.id)}`) return h("div.one", { key: "asked" }, title);
-    const { states, timers, waiting, last_ms: last, trouble, waiting_count: count } = known;
+    const { timers, waiting, last_ms: last, trouble, waiting_count: count } = known;
+    const states = known.states.filter(({ ended }) => !ended?.length);
+    const ended = known.states.flatMap((state) => state.ended ?? []);
     const fields = ofClass && states.length ? fieldsOf(ofClass, states) : [];
     const others = states.filter(({ name }) => !fields.some((field) => field.name === name) && !(ofClass && name.startsWith(PUBLISHED)));
     return h("div.one", { key: known.path }, title,
@@ -49,6 +58,7 @@ export function show(page, ofClass, listed) {
         outcome?.path === known.path && h("p.said", { role: "status" }, outcome.said),
         h("h3", "State", states.length > 0 && ". Click a name to see its last change."),
         states.length ? [...fields, ...others].map((state) => stateRow(state, page)) : h("p.state", "None"),
+        ended.map((object) => endedObject(object, ofClass)),
         h("h3", "Timers"),
         lacking(known.lacks),
         timers.map((timer) => timerRow(timer, page)),
@@ -56,9 +66,16 @@ export function show(page, ofClass, listed) {
         h("h3", "Waiting messages"),
         waiting.length ? waiting.map(waitingRow) : h("p.state", "None"),
         waiting.length < count && h("p.state.soft", `and ${many(count - waiting.length, "more", "more")}`),
-        calls.show(page, ofClass),
+        calls.show(page),
         page.mayChange && states.length + timers.length > 0 && removal(ofClass, page));
 }
+
+const endedObject = ({ at_ms: at, waits_for: step, states }, ofClass) => [
+    h("h3", `Ended at ${exactly(at)}`),
+    h("p.state", readable(step)),
+    (ofClass ? fieldsOf(ofClass, states) : states).map(({ name, label = name, value, choices }) =>
+        h("div.state", h("span.soft", label), h("div.pairs", exactPairs(labelled(value, choices), PARTS_MAX)))),
+];
 
 function timerRow({ due_ms: due, value, from, key }, page) {
     const cancel = () => act(page, async () => {
@@ -101,21 +118,36 @@ async function act(page, action) {
     find(".one .said")?.scrollIntoView({ block: "nearest" });
 }
 
-const waitingRow = ({ from, value }) => h("p.state", h("code", inFull(value)), " ", h("small.soft", senderOf(from)));
+const waitingRow = ({ from, value }) => h("p.state", h("code", readable(value)), " ", h("small.soft", senderOf(from)));
 
 function stateRow(state, page) {
-    const { name, label = name, value, unit, expires_ms: expires, entries } = state;
+    const { name, label = name, value, unit, expires_ms: expires, entries, items } = state;
     const path = `${known.path}/${encodeURIComponent(name)}`;
     if (editor.isOpen(path)) return editor.show(label, value, page);
     return h("div.state", { key: path },
         h("span.soft", lastChange.button(state, page)),
         h("div.pairs",
-            entries ? tableOf(state, path, page) : exactPairs(labelled(value, state.choices), PARTS_MAX),
+            entries ? tableOf(state, path, page) : items ? listOf(state, path, page) : exactPairs(labelled(value, state.choices), PARTS_MAX),
             unit && value && value.text !== "null" && h("span.unit.soft", unit),
             expires && h("small.soft", `expires ${until(expires)}, at ${clock(expires)}`),
             editor.note(path)),
         !entries && page.mayChange && editor.button(path, state, page),
         lastChange.show(state, page));
+}
+
+/** Shows the last item first. A `NamedTuple` is stored without its `names`. */
+function listOf({ items: { count, last }, item_names: names }, path, page) {
+    const named = (item) => (names && Array.isArray(item.json) ? itemOf(Object.fromEntries(item.json.map((part, i) => [names[i] ?? i, part]))) : item);
+    const toggle = () => {
+        if (!unfolded.delete(path)) unfolded.add(path);
+        page.ask();
+    };
+    return [
+        h("small.soft", `${many(count, "item")}, the last one first`),
+        h("ul.entries", last.map((item) => h("li", exactPairs(named(item))))),
+        (last.length < count || unfolded.has(path))
+            && h("button.plain.small", { key: "all", onclick: toggle }, unfolded.has(path) ? "Show fewer" : `Show all ${number(count)}`),
+    ];
 }
 
 function tableOf({ entries, is_all: isAll }, path, page) {

@@ -11,6 +11,7 @@ import letters from "./letters.js";
 import { clients, programs, retained } from "./details.js";
 import now from "./now.js";
 import sites from "./sites.js";
+import standby from "./standby.js";
 import why from "./why.js";
 
 /**
@@ -20,6 +21,7 @@ import why from "./why.js";
  * `isOffered` has a link only while that returns true.
  */
 const VIEWS = { now, sites, ids, why, letters, boards, retained, clients, programs };
+const STANDBY_VIEWS = { now: standby, why };
 /** The longest pause between polls of the status, so that one slow answer does not freeze the page. */
 const NOW_PAUSE_MS_MAX = 5000;
 
@@ -39,6 +41,7 @@ const page = {
     /** The node's error for the view's own request, if any. */
     refused: null,
     mayChange: false,
+    boards: [],
     isInCluster: false,
     draw,
     /** Writes a view's search into the URL, so that it survives a reload. */
@@ -49,13 +52,14 @@ const askNow = keepAsking(async (signal) => {
     try {
         const answer = await get("now", null, signal);
         // Also checked after each outage, because the node may have restarted with other users or boards.
-        if (!page.now || page.lost) {
-            page.mayChange = (await get("me", null, signal)).may_change;
-            page.isInCluster = (await get("boards", null, signal)).boards.length > 1;
-        }
+        const isNew = !page.now || page.lost || page.now.is_standby !== answer.is_standby;
+        if (isNew) page.mayChange = (await get("me", null, signal)).may_change;
+        if (isNew || answer.is_standby) page.boards = (await get("boards", null, signal)).boards;
+        page.isInCluster = page.boards.length > 1;
         // The view may be in a long pause after a request that timed out.
-        if (page.lost) page.ask();
+        const mustAskAgain = page.lost || answer.is_standby !== page.now?.is_standby;
         page.now = answer;
+        if (mustAskAgain) page.ask();
         page.lost = null;
         page.needsKey = false;
         setClock(answer.time_ms);
@@ -81,9 +85,12 @@ function outageOf(error) {
     return { headline: `${board} does not answer`, advice: ["Check its power and network, and that FogFun is running.", age, reconnects] };
 }
 
+const offeredViews = () => (page.now?.is_standby ? STANDBY_VIEWS : VIEWS);
+const currentView = () => offeredViews()[page.view] ?? standby;
+
 async function askView(signal) {
     try {
-        await VIEWS[page.view].ask?.(page, signal);
+        await currentView().ask?.(page, signal);
         await lastChange.ask();
         page.refused = null;
     } catch (error) {
@@ -95,9 +102,9 @@ async function askView(signal) {
 }
 
 function draw() {
-    const view = VIEWS[page.view];
+    const view = currentView();
     const waiting = page.now?.dead_letters_count;
-    const offered = Object.entries(VIEWS).filter(([, { isOffered }]) => isOffered?.(page) ?? true);
+    const offered = Object.entries(offeredViews()).filter(([, { isOffered }]) => isOffered?.(page) ?? true);
     const links = offered.map(([key, { name }]) =>
         h("a", { href: way(key), "aria-current": key === page.view && "page" }, name, key === "letters" && waiting > 0 && h("b", number(waiting))));
     update(find("nav"), h("nav", links));

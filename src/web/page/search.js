@@ -9,7 +9,7 @@ const PAGE_CALLS = 50;
 const ANSWER_CALLS_MAX = 500;
 /** The most idle calls that one click skips. */
 const SKIPPED_MAX = 10_000;
-export const SEARCH_MS_MAX = 120_000;
+export const SEARCH_MS_MAX = 600_000;
 /** How far a poll looks behind the previous one, because a call enters the journal only with its commit. */
 export const COMMIT_MS_MAX = 60_000;
 
@@ -42,6 +42,7 @@ export class Search {
     /** `{ text, retry }` if the last request has failed. */
     failure = null;
     #running = null;
+    #cursor = LATEST;
     /** The time after which a call is new. */
     #knownMs = 0;
     /** When the last answered request began, by this device's clock: the board's is unknown at first. */
@@ -62,6 +63,7 @@ export class Search {
      */
     async load(cursor = LATEST) {
         this.cancel();
+        this.#cursor = cursor;
         this.#running = new AbortController();
         const { signal } = this.#running;
         const { order, skip, newer } = cursor;
@@ -100,6 +102,14 @@ export class Search {
 
     cancel() {
         this.#running?.abort();
+    }
+
+    /** Ends the running search, also in the node. */
+    stop() {
+        this.cancel();
+        this.isBusy = false;
+        this.failure = { text: "The search was stopped.", retry: () => this.load(this.#cursor) };
+        this.draw();
     }
 
     loadNewer() {

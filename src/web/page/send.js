@@ -1,7 +1,7 @@
 // The form that sends a test message to a topic or straight to a function, or that calls a method.
 
 import { OBJECT_MS_MAX, change, get, pathOf } from "./api.js";
-import { find, h, select, singleClick } from "./dom.js";
+import { find, h, onEscape, select, singleClick } from "./dom.js";
 import { topicFor } from "./ingress.js";
 import { inFull } from "./values.js";
 import { asSentence, functionTypes, typeName, way } from "./words.js";
@@ -48,7 +48,7 @@ export function testMessage(page) {
     }
     const submit = (event) => {
         event.preventDefault();
-        send(page);
+        if (!form.isSending) send(page);
     };
     const close = () => {
         form = null;
@@ -56,7 +56,7 @@ export function testMessage(page) {
         find(".send button")?.focus();
     };
     const isCall = form.destination === "method";
-    return h("form.send", { key: "send", "aria-label": "Test message", onsubmit: submit },
+    return h("form.send", { key: "send", "aria-label": "Test message", onsubmit: submit, onkeydown: onEscape(close) },
         h("div.fields", destinationField(page),
             form.destination === "topic" ? topicField() : page.id == null && addressFields(page),
             form.destination === "function" && typeField(),
@@ -70,7 +70,7 @@ export function testMessage(page) {
             oninput: (event) => { form.text = event.target.value; },
         }),
         h("div.row",
-            h("button.main", { disabled: form.isSending, onclick: singleClick() }, isCall ? "Call" : "Send"),
+            h("button.main", { "aria-disabled": form.isSending && "true", onclick: singleClick() }, isCall ? "Call" : "Send"),
             h("button", { type: "button", onclick: close }, "Close"),
             h("small.soft", "The message is real: it changes state, and results go out.")),
         h("p.small", { role: "status" }, outcomeOf(form.outcome, page)));

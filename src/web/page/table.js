@@ -50,14 +50,16 @@ export function sortingHead({ name, label = name, isNumber }, order, sort) {
     return h(isNumber ? "th.number" : "th", { "aria-sort": isSorted && direction }, h("button.plain", { onclick }, label));
 }
 
-function row({ type, id, last_ms: last, trouble, states }, columns) {
+function row(entry, columns) {
+    const { type, id, states } = entry;
     const link = h("a", { href: way("ids", type, id), "aria-label": prefixOf({ type, id }) + id }, h("strong", h("bdi", id)));
     return h("tr", { key: id },
         h("td", link),
         columns.map((column) => td({ ...column, ...states.find(({ name }) => name === column.name) })),
-        lastCall("td", trouble, last));
+        lastCall("td", entry));
 }
 
-export const lastCall = (tag, trouble, last) => h(`${tag}.small.${trouble ? "need" : "soft"}`, trouble || (last ? ago(last) : ""));
+export const lastCall = (tag, { trouble, ended, last_ms: last }) =>
+    h(`${tag}.small.${trouble ? "need" : "soft"}`, trouble || (ended ? `ended: ${ended}` : last && ago(last)));
 
 const td = (state) => h(state.isNumber ? "td.number" : "td", { title: state.cell?.length > LETTERS_SHORT && state.cell }, cellOf(state));

@@ -5,21 +5,14 @@ import { exactly, many, number } from "./words.js";
 
 /** The most parts of a value that a summary shows. */
 const PARTS_MAX = 8;
-/** The most parts that `differences` compares. */
-const COMPARED_MAX = 1000;
 const TEXT_MAX = 80;
 /** The most significant digits that a float has. */
 const DIGITS_MAX = 17;
 const STRING_TYPE = "io.statefun.types/string";
 
-/** A message or a result: `"kWh 0.021, heating false"` */
-export const inWords = (value) => summary(value, sentWord);
-
-/** A state: `"kWh 0.021, heating no"` */
-export const inState = (value) => summary(value, stateWord);
-
-function summary(value, word) {
-    const { parts, more } = partsOf(value, 4, word);
+/** The value of a timer, or the key of an entry: `"kWh 0.021, heating false"` */
+export function inWords(value) {
+    const { parts, more } = partsOf(value, 4, sentWord);
     return parts.map(([name, text]) => (name ? `${name} ${text}` : text)).join(", ") + (more ? " …" : "");
 }
 
@@ -50,34 +43,14 @@ export function labelled(value, choices) {
 }
 
 /** Describes windows or ended objects with times in this browser's zone; undefined for other values. */
-export const inLocalTime = (value) => value?.call_parts?.map((part) => (typeof part === "number" ? exactly(part) : cut(part))).join("");
+export const inLocalTime = (value, shorten = cut) =>
+    value?.call_parts?.map((part) => (typeof part === "number" ? exactly(part) : shorten(part))).join("");
 
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
-export const inFull = (value) => (value == null ? "nothing" : (value.text ?? `base64: ${value.bytes}`) + (value.is_cut ? " …" : ""));
+export const inFull = (value) => (value == null ? "nothing" : (value.text ?? value.call ?? `base64: ${value.bytes}`) + (value.is_cut ? " …" : ""));
 
-/**
- * Lists the parts that a write has changed: `[["last", "4.6", "4.9"], …]`. A missing old or new part is null.
- * The node judges whether anything has changed, because it has the whole and exact values.
- */
-export function differences({ was, now, is_unchanged: isUnchanged }) {
-    if (isUnchanged) return [];
-    const whole = [["", ...toldApart([was ?? undefined, now ?? undefined], inState, inFull)]];
-    if (![was, now].every((value) => value?.json instanceof Object && !value.call)) return whole;
-
-    const [before, after] = [was, now].map(({ json }) => new Map(firstOf(leaves(json, ""), COMPARED_MAX)));
-    // A value without named parts, such as `{}` or a list, cannot be compared part by part.
-    if ([before, after].some((parts) => !parts.size || parts.has(""))) return whole;
-    const names = new Set([...before.keys(), ...after.keys()]);
-    const changed = [...names].filter((name) => JSON.stringify(before.get(name)) !== JSON.stringify(after.get(name)));
-    const told = (name) => [name, ...toldApart([before.get(name), after.get(name)], (part) => leafWord(part, stateWord), JSON.stringify)];
-    return changed.length ? changed.map(told) : whole;
-}
-
-/** Formats an old and a new value, or `undefined` as null. It uses `exact` if `rounded` makes them equal. */
-function toldApart(values, rounded, exact) {
-    const [was, now] = values.map((value) => (value === undefined ? null : rounded(value)));
-    return was === now && was != null ? values.map((value) => cut(exact(value))) : [was, now];
-}
+/** Like `inFull`, but windows and ended objects are described, because their stored form tells a reader nothing. */
+export const readable = (value) => inLocalTime(value, String) ?? inFull(value);
 
 function firstOf(items, count) {
     const first = [];

@@ -1,13 +1,13 @@
 // The Why view: recorded calls of one id or of all ids, each with its causes, message and effects or error.
 
-import { causeList, changedParts, changeRow, foldIdle, placeOf, received } from "./calls.js";
+import { causeList, changeRow, foldIdle, line, problemRow } from "./calls.js";
 import { find, h } from "./dom.js";
 import * as lastChange from "./changes.js";
 import { optionsOf, Search } from "./search.js";
 import { charts } from "./series.js";
 import { fieldsOf } from "./table.js";
-import { fieldOf, inFull, inState, inWords, labelled } from "./values.js";
-import { clock, day, exactly, few, many, nameOf, nounOf, number, quoted, say, saySentence, senderOf, span, timeOfDay, typeName, unrecorded, until, way } from "./words.js";
+import { inWords, readable } from "./values.js";
+import { clock, day, exactly, few, nameOf, nounOf, number, quoted, saySentence, timeOfDay, unrecorded, until, way } from "./words.js";
 
 const NO_FILTER = { since: "", until: "", find: "" };
 /** The most changes and outputs in a collapsed row. The expanded row shows all. */
@@ -39,16 +39,22 @@ export default {
         if (isLatest && !failure && !shown.calls.length && !shown.gaps.length) return noCalls(shown, page);
         return [
             h("h1", title(page)),
-            isLatest && shown.calls.length > 0 && page.id != null && h("div", { key: "answer" }, answer(page, shown.calls)),
+            page.now.is_standby && h("p.lead", "This board is a standby. These are the calls from when it was active."),
+            isLatest && shown.calls.length > 0 && page.id != null && !page.now.is_standby && h("div", { key: "answer" }, answer(page, shown.calls)),
             shown && fields(shown, page),
             form(page),
             h("p.small.soft.progress", { key: "progress", role: "status" },
-                isBusy ? "Searching …" : shown?.calls.length === 0 && "No recorded call matches.",
+                isBusy ? progress(page.now) : shown?.calls.length === 0 && "No recorded call matches.",
                 failure && [" ", h("span.need", failure.text), " ", h("button.plain", { onclick: failure.retry }, "Try again")]),
             shown && [charts(shown.charts, classOf(page)), list(page)],
         ];
     },
 };
+
+const progress = ({ search_reached_ms: reached }) => [
+    reached ? `Searching … back to ${exactly(reached)} so far. ` : "Searching … ",
+    h("button.plain", { onclick: () => search.stop() }, "Stop"),
+];
 
 function reset(page, fields) {
     resets += 1;
@@ -80,7 +86,7 @@ function noCalls({ state, since_ms: since }, page) {
     const { type, id, isInCluster } = page;
     const lead = (...text) => h("p.lead", text);
     const limits = (since != null || isInCluster) && lead(unrecorded(since, page));
-    const promise = lead("Each call of a function will appear here, with its message, its changes to state and what it sent.");
+    const promise = !page.now.is_standby && lead("Each call of a function will appear here, with its message, its changes to state and what it sent.");
     if (id == null) return [h("h1", page.now.try && !isInCluster ? "Nothing has happened yet" : "No call is recorded on this board"), promise, limits];
 
     const isUnknown = state && !state.states.length && !state.timers.length && !state.waiting_count;
@@ -88,7 +94,7 @@ function noCalls({ state, since_ms: since }, page) {
         h("h1", "No call of ", h("span.asked", nameOf(page)), " is recorded on this board"),
         isUnknown
             ? lead(`This ${nounOf(type)} has no state either. Check its spelling in `, h("a", { href: way("ids") }, `the list of ${nounOf()}s`), ".")
-            : lead(h("a", { href: way("ids", type, id) }, "Open its state")),
+            : state && lead(h("a", { href: way("ids", type, id) }, "Open its state")),
         limits,
     ];
 }
@@ -129,7 +135,7 @@ function list(page) {
     const rows = [
         ...calls.map((call, i) => [i, row(call, `${generation}.${i}`, page, i === 0 && isOpen(call)), i === 0 && cursor.isLinked ? null : call]),
         ...gaps.filter((gap) => gap.newer_calls >= cursor.skip).map((gap) => [gap.newer_calls - cursor.skip - 0.5, gapRow(gap)]),
-        ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state, fieldOf(classOf(page), state.name))]),
+        ...expired.map((state) => [calls.filter((call) => call.order >= state.order).length - 0.5, expiryRow(state)]),
     ];
     const earlier = async () => {
         await search.loadEarlier();
@@ -143,7 +149,7 @@ function list(page) {
         hasNewer && h("button.plain.small.fresh", { key: "newer", onclick: newer }, "Show newer"),
         h("div.cols", { "aria-hidden": "true" }, ["Time", "Message", "State changes", "Sent"].map((column) => h("span", column))),
         cursor.skipped > 0 && h("p.gap", `Skipped ${number(cursor.skipped)} calls without any effect.`),
-        cursor.omitsCalls && h("p.gap", `More calls at ${exactly(cursor.at)} may be missing here. Search for a text to see them.`),
+        cursor.omitsCalls && h("p.gap", `Too many calls at ${exactly(cursor.at)} to list them all. Use the search to narrow them down.`),
         foldIdle(rows.sort(([a], [b]) => a - b).map(([, element, call]) => ({ element, call }))),
         h("p.small.soft.end", { key: "end" }, hasMore && calls.length > 0
             ? h("button.plain", { onclick: earlier }, "Show earlier")
@@ -154,8 +160,7 @@ const gapRow = ({ from_ms: from, to_ms: to, cause, is_clock_step: isClockStep })
     ? h("p.gap", `The clock was set from ${exactly(from)} to ${exactly(to)}.`)
     : h("p.gap", h("strong", `Gap from ${exactly(from)} to ${exactly(to)}: `), saySentence(cause)));
 
-const expiryRow = (state, field) => h("p.gap", `${exactly(state.at_ms)}: `, h("strong", field?.name ?? placeOf(state)),
-    " has expired. It was ", inState(labelled(state.was, field?.choices)), ".");
+const expiryRow = (state) => h("p.gap", `${exactly(state.at_ms)}: `, line(state.line));
 
 /** Summarises whether the id works, with links to the next steps. */
 function answer(page, calls) {
@@ -183,33 +188,27 @@ function answer(page, calls) {
 }
 
 function row(call, key, page, isOpen) {
-    const { at_ms: at, changes, sent, cancelled, failed, attempt } = call;
+    const { at_ms: at, row: { message, sender, changes, sent, problems, notes } } = call;
     return h("details.call", { key, open: isOpen },
         h("summary",
             h("time", timeOfDay(at), h("small", day(at))),
-            h("div", page.id == null && [h("strong", nameOf(call)), " "], call.batch_size > 1 && `a batch of ${number(call.batch_size)} messages, the last: `,
-                received(call), h("small", senderOf(call.from, call.causes[0]))),
-            h("div", first(changedParts(changes, classOf(call)), changeRow, "nothing changed")),
-            failed != null
-                ? h("div.need", "Failed: ", say(call.headline ?? failed), attempt > 1 && h("small", `tried ${many(attempt, "time")}`))
-                : h("div", first(sent.map(published), out, whyUnhandled(call) ?? "nothing sent"),
-                    cancelled?.length > 0 && h("small", `cancelled ${few(cancelled.length, "timer")}`),
-                    call.unread && h("div.need", "Not read: ", say(call.unread)))),
+            h("div", page.id == null && [h("strong", nameOf(call)), " "], h("span", line(message)), h("small", line(sender))),
+            h("div", first(changes, changeRow)),
+            h("div", first(sent, (spans) => h("p", line(spans))), problems.map(problemRow), notes.map((note) => h("small", note)))),
         full(call, page));
 }
 
-const whyUnhandled = ({ refused, skipped }) => (refused && `Refused: ${refused}`) ?? (skipped && `Skipped: ${skipped}`);
-
 /** Shows the first items of a list, and counts the rest. */
-const first = (list, show, nothing) => [
-    list.length ? list.slice(0, TOLD_MAX).map(show) : h("span.soft", nothing),
-    list.length > TOLD_MAX && h("small", `and ${few(list.length - TOLD_MAX, "more", "more")}`),
+const first = (list, show) => [
+    list.slice(0, TOLD_MAX).map(show),
+    list.length > TOLD_MAX && h("small.more", `and ${few(list.length - TOLD_MAX, "more", "more")}`),
 ];
 
 /** A result at an MQTT egress is shown as its subscribers see it. */
-const published = (sent) => ({ ...sent, to: sent.topic ?? sent.to, value: sent.payload ?? sent.value });
-const out = ({ to, topic, value, delay_ms: delay }) => h("p", h("span.soft", "to "), h("strong", topic ?? typeName(to)), " ", inWords(value),
-    delay != null && h("span.soft", ` in ${span(delay)}`));
+const published = (sent) => ({ to: sent.topic ?? sent.to, value: sent.payload ?? sent.value });
+
+/** A state's name, and the entry's key if it is a table. */
+const placeOf = ({ name, key }) => (key ? `${name} ${inWords(key)}` : name);
 
 function full(call, page) {
     const { type, id, message, causes, failed, took_us: took, note } = call;
@@ -221,15 +220,15 @@ function full(call, page) {
         ...sent.map(({ value }) => value),
     ];
     return h("div.full",
-        h("div", h("h3", "Message"), h("pre", inFull(message)),
+        h("div", h("h3", "Message"), h("pre", readable(message)),
             values.some((value) => value?.is_cut) && h("button.plain", { onclick: () => search.loadWhole(call) }, "Show full payloads"),
             note && h("p.need", { role: "alert" }, note)),
         h("div", h("h3", "State, before and after"), changes.length
-            ? changes.map((change) => h("div", h("span.soft", placeOf(change)), h("pre.was", inFull(change.was)), h("pre", inFull(change.now))))
-            : h("p", "unchanged")),
+            ? changes.map((change) => h("div", h("span.soft", placeOf(change)), h("pre.was", readable(change.was)), h("pre", readable(change.now))))
+            : h("p", call.left_out ? "not recorded" : "unchanged")),
         h("div", failed != null
             ? [h("h3", "Why it failed"), h("pre", failed), call.traceback && h("pre", call.traceback)]
-            : [h("h3", "Sent"), sent.length ? sent.map(({ to, value }) => h("pre", `${to} ${inFull(value)}`)) : h("p", "nothing")],
+            : [h("h3", "Sent"), sent.length ? sent.map(({ to, value }) => h("pre", `${to} ${readable(value)}`)) : h("p", call.left_out ? "not recorded" : "nothing")],
         took != null && h("p.soft", `took ${took < 1000 ? `${number(took)} µs` : `${number(took / 1000)} ms`}`),
         page.id == null && h("a", { href: way("why", type, id) }, `All calls of this ${nounOf(type)}`)),
         (causes.length > 0 || call.has_unknown_cause) && h("div.causes", h("h3", "Caused by"), causeList(causes, call)));

@@ -91,7 +91,7 @@ let ambiguous = new Set();
 /** The function types that are classes. */
 let classes = [];
 export function setTypes(overview) {
-    types = overview.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice("fn:".length));
+    types = (overview.flow?.places ?? []).filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice("fn:".length));
     classes = overview.classes ?? [];
     const shorts = types.map(shortOf);
     ambiguous = new Set(types.filter((type) => shorts.indexOf(shortOf(type)) !== shorts.lastIndexOf(shortOf(type))));
@@ -108,15 +108,10 @@ export const nounOf = (type) => ((type ? classes.includes(type) : classes.length
 export const prefixOf = ({ type, id }) => (id === typeName(type) ? "" : `${typeName(type)}/`);
 /** "fridge/kitchen"; an id keeps its own direction of writing. */
 export const nameOf = (address) => [prefixOf(address), h("bdi", address.id)];
-/**
- * Describes a sender: `{ topic }`, `{ type, id }` with an optional `timer`, or `{}` for all else. `cause` is the
- * call that sent the message, if that is known.
- */
-export const senderOf = (from, cause) => {
+/** Describes the sender of a waiting message: `{ topic }`, `{ type, id }`, or `{}` for all else. */
+export const senderOf = (from) => {
     if (from.topic != null) return ["from ", h("bdi", from.topic)];
-    if (from.schedule != null) return ["a tick of ", h("bdi", from.schedule)];
-    if (from.type == null) return "from outside";
-    return [from.timer ? "a timer of " : "from ", callLink(cause ?? from)];
+    return from.type == null ? "from outside" : ["from ", callLink(from)];
 };
 /** A link to a call, or to all calls of an address that has no `order`. */
 export const callLink = ({ type, id, order, rank }) => h("a", { href: way("why", type, id, { order, rank }) }, nameOf({ type, id }));
@@ -124,8 +119,17 @@ export const callLink = ({ type, id, order, rank }) => h("a", { href: way("why",
 /** Says which calls this board's journal lacks. It begins at `since`. */
 export const unrecorded = (since, page) => [
     since != null && `Calls before ${exactly(since)} are not recorded${page.isInCluster ? " here" : ""}.`,
-    page.isInCluster && " Each board records only the calls made while it is active, so another board may have earlier ones.",
+    page.isInCluster && [" Each board records only the calls made while it is active", otherJournals(page.boards)],
 ];
+
+function otherJournals(boards) {
+    const others = boards.filter((board) => board.has_calls && !board.is_here);
+    if (!others.length) return ", so another board may have earlier ones.";
+    return [". Further calls are on ", others.map((board, i) => [i > 0 && " and ", boardLink(board, location.hash)]), "."];
+}
+
+/** Links a view of another board's page, if a browser can reach that. The link has no key, because each board has its own. */
+export const boardLink = ({ name, page, away_ms: away }, view = "") => (page && away == null ? h("a", { href: page + view }, name) : name);
 
 /** Quotes a word for a shell, if necessary. */
 export const quoted = (id) => (/^[\w./:@%+-]+$/.test(id) ? id : `'${id.replaceAll("'", "'\\''")}'`);

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use embassy_time::Instant;
-use fogfun_core::admin::ended;
+use fogfun_core::admin::ended::{self, Ended};
 use fogfun_core::admin::windows;
 use fogfun_core::admin::{AdminReply, AdminValue, IdEntry, IdState, StateEntry, StateFilter, StoredStates};
 use fogfun_core::function::effects::StateValue;
@@ -20,10 +20,11 @@ use fogfun_core::journal::StoredState;
 use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_core::limits::Limit;
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::epoch::utc;
 use fogfun_core::state::key::{Key, KeyKind, address_of, group_of, id_prefix, kind_prefix};
 use fogfun_core::state::value::{decode_state, encode_state};
 use fogfun_core::value::key_group::KeyGroup;
-use fogfun_core::value::{Address, Builtin, TypeName};
+use fogfun_core::value::{Address, Builtin, TypeName, TypedValue};
 use fogfun_core::wiring::Wiring;
 use smol_str::SmolStr;
 
@@ -258,7 +259,11 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             }
 
             let found = found.entry(cursor).or_default();
-            found.is_wanted |= name != ended::STATE && wanted.has_text(function_type, id, Some(&value));
+            if name == ended::STATE {
+                found.ended = ended::objects(&value.value).filter(|it| it.ended_ms().is_some()).last();
+            }
+            let is_of_object = name != ended::STATE || found.ended.is_some();
+            found.is_wanted |= is_of_object && wanted.has_text(function_type, id, Some(&value));
             found.take(name, subkey, &value)
         })?;
 
@@ -298,13 +303,15 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
             let (function_type, id) = address_before(&cursor)?;
             let address = address_of(function_type, id)?;
             let instance = self.instances.get(&address);
+            let (states, ended) = found.into_states();
             Some(IdEntry {
                 key: hex::encode(&cursor),
                 function_type: function_type.to_owned(),
                 id: id.to_owned(),
                 last_at_ms: instance.and_then(|instance| journal.last_call_ms(instance.hash)),
                 trouble: super::show::trouble(instance, dead_letters.count_at(&address, self.storage)),
-                states: found.states,
+                states,
+                ended,
             })
         };
         let ids = found.into_iter().filter_map(entry).collect();
@@ -716,9 +723,22 @@ impl<'s, B: BaseRead> StateSearch<'s, B> {
 struct VisitedId {
     states: Vec<IdState>,
     is_wanted: bool,
+    /// The newest of the id's ended objects.
+    ended: Option<Ended>,
 }
 
 impl VisitedId {
+    /// If the id has nothing but ended objects, returns the fields of the newest and what it waits for.
+    fn into_states(self) -> (Vec<IdState>, Option<String>) {
+        let Some(ended) = self.ended.filter(|_| self.states.len() == 1) else { return (self.states, None) };
+        let state = |(name, value): (&SmolStr, &TypedValue)| IdState {
+            name: name.to_string(),
+            value: AdminValue::short(&value.typename, value.bytes()),
+            entries: None,
+        };
+        (ended.fields().map(state).collect(), Some(ended.next_step(&utc)))
+    }
+
     fn take(&mut self, name: &str, subkey: &[u8], value: &StateValue) -> SearchControl {
         match self.states.last_mut().filter(|last| last.name == name) {
             Some(last) => {

@@ -47,8 +47,13 @@ fn text_of(call: &RecordedCall) -> String {
 
 /// Uses up the journal's rate, so that recording pauses.
 fn overload(bench: &mut Bench) {
+    overload_at(bench, "noise");
+}
+
+/// Only the worker of this id pauses.
+fn overload_at(bench: &mut Bench, id: &str) {
     for _ in 0..250 {
-        bench.send(&address("test/a", "noise"), "_".repeat(10_000));
+        bench.send(&address("test/a", id), "_".repeat(10_000));
         bench.settle();
     }
     bench.commit();
@@ -111,7 +116,7 @@ fn each_recorded_cause_is_the_call_that_sent_the_message() {
             };
 
             let truth = recorded.get(&format!("{step_before} {number}")).copied();
-            let cause = call.messages[0].cause.map(|id| &senders[&(id, caller.id())]);
+            let cause = call.messages[0].cause.and_then(|id| senders.get(&(id, caller.id())));
             assert_eq!(cause, truth, "seed {seed}: the cause of `{text}`");
             named += usize::from(cause.is_some());
             unknown += usize::from(cause.is_none());
@@ -153,6 +158,43 @@ fn rare_calls_are_recorded_during_a_pause_and_are_no_difference_for_a_replay() {
     let report = replay_application(0, &mut bench, linked(door()), limits()).unwrap();
     assert!(!report.has_differences());
     assert_eq!((report.same_results, report.gaps.count), (1, 1));
+}
+
+/// A reading passes two objects, and raises an alarm at a third if its number is a multiple of 100.
+fn alarms() -> Module {
+    module(|context, text| match text.split_once(' ') {
+        Some(("reading", number)) => context.send(address("test/b", number), format!("level {number}")),
+        Some(("level", number)) => context.send(address("test/b", "siren"), format!("check {number}")),
+        Some(("check", number)) if number.ends_with("00") => context.egress(&OUT, number),
+        _ => Ok(()),
+    })
+}
+
+#[test]
+fn an_alarm_during_a_pause_keeps_its_causes_on_any_worker() {
+    for workers in [1, 3] {
+        let mut bench = Bench::new(workers, limits(), alarms());
+        (0..12).for_each(|id| overload_at(&mut bench, &format!("noise {id}")));
+        for number in 1..=1_000 {
+            bench.send(&address("test/a", "room"), format!("reading {number}"));
+            bench.settle();
+        }
+        bench.live();
+
+        let calls = calls(&bench);
+        let cause_of = |call: &RecordedCall| {
+            let message = &call.messages[0];
+            calls.iter().find(|it| it.id == message.cause && Some(&it.address) == message.caller.as_ref())
+        };
+        let alarm = calls.iter().find(|call| text_of(call) == "check 900").unwrap();
+        let chain: Vec<_> = std::iter::successors(cause_of(alarm), |call| cause_of(call)).collect();
+        assert_eq!(Vec::from_iter(chain.iter().map(|call| text_of(call))), ["level 900", "reading 900"]);
+        assert!(chain.iter().all(|call| call.omitted_effects == Some(1)));
+        assert!(calls.iter().all(|call| text_of(call) != "reading 899"));
+
+        let report = replay_application(0, &mut bench, linked(alarms()), limits()).unwrap();
+        assert!(!report.has_differences());
+    }
 }
 
 #[test]

@@ -110,8 +110,12 @@ impl Desk {
         Ok(())
     }
 
+    fn without_note(&self, cx: &mut Cx<Self>) {
+        cx.ask(Member::all(&["cents"]), TIMEOUT, cx.me().found());
+    }
+
     fn mistake(&self, cx: &mut Cx<Self>, field: String, operator: String, value: serde_json::Value) {
-        cx.ask(Member::all(&[]).filter(&field, &operator, value), TIMEOUT, cx.me().found());
+        cx.ask(Member::all(&["cents", "note"]).filter(&field, &operator, value), TIMEOUT, cx.me().found());
     }
 
     #[then]
@@ -421,6 +425,9 @@ fn the_harness_answers_at_once_and_fails_a_call_with_a_mistake() -> Result {
     harness.send(Desk::of("desk").list(serde_json::to_string(&Page { skip: 1, ..EVERYTHING })?))?;
     let rows = take_answer().unwrap()?.rows;
     assert_eq!(Vec::from_iter(rows.iter().map(|row| &row.id)), ["11", "8", "9"]);
+
+    let error = harness.send(Desk::of("desk").without_note()).unwrap_err().to_string();
+    assert!(error.contains("have no `note`: add it to `all`"), "{error}");
 
     for (field, operator, value, words) in [
         ("cent", "==", "1", r#"no field `cent` to list. Its fields are ["cents", "note"]"#),

@@ -221,6 +221,11 @@ impl Locker {
         if cx.is_older_than(Duration::from_secs(5)) { "too late" } else { "open" }.to_owned()
     }
 
+    #[on_request]
+    fn body(&self, cx: &mut Cx<Self>) -> String {
+        String::from_utf8_lossy(cx.payload()).into_owned()
+    }
+
     fn echo(&self, text: String) -> String {
         text
     }
@@ -237,6 +242,13 @@ fn lockers() -> Bench {
     let limits =
         WorkerLimits { sizes: with_effects(1024 * 1024), memory_bytes: 32 * 1024 * 1024, ..limits() };
     Bench::with_application(1, limits, application(&module.with_wiring(""), module))
+}
+
+#[test]
+fn the_payload_of_a_request_in_plain_text_is_its_body() {
+    let mut bench = lockers();
+    let heard = post(&mut bench, request_with("x", "k", "z=1&a=b", &[(METHOD, "body")]));
+    assert_eq!(heard, ["Accepted", "z=1&a=b"]);
 }
 
 #[test]

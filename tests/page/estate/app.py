@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections import deque
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
+from typing import NamedTuple
 
-from fogfun import App, Delivery, Field, Function, Output, Reject, Window, on, on_window
+from fogfun import App, Delivery, Failed, Field, Function, Output, Reject, Window, on, on_forget, on_window
 
 app = App("estate")
 
@@ -166,3 +168,55 @@ class Tank(Function, app=app):
     @on("tank/{id}/remove")
     def removed(self, reason: str) -> None:
         self.forget()
+
+
+class Sample(NamedTuple):
+    second: int
+    celsius: float
+
+
+class Oven(Function, app=app):
+    burning: bool = False
+    samples: deque[Sample] = Field(deque(maxlen=600))
+
+    @on("oven/{id}/burning")
+    def switched(self, burning: bool) -> None:
+        self.burning = burning
+
+    @on("oven/{id}/fill")
+    def filled(self, count: int) -> None:
+        self.samples.extend(Sample(second, second / 2) for second in range(count))
+
+
+def price(cents: Delivery[int]) -> int:
+    """Waits while the file that LOCK names exists."""
+    while Path(os.environ["LOCK"]).exists():
+        time.sleep(0.1)
+    return cents.value
+
+
+class Cart(Function, app=app):
+    cents: int = 0
+    pricing = Output(price, int, answer=int)
+    receipt = Output("receipt/{id}", int)
+
+    @on("cart/{id}")
+    def added(self, cents: int) -> None:
+        self.cents += cents
+        self.items.add(cents)
+
+    @on_window(3600)
+    def items(self, hour: Window) -> None:
+        pass
+
+    @on("cart/{id}/pay")
+    def paid(self, card: str) -> None:
+        self.ask(self.pricing, self.cents, timeout=600).then(self.priced)
+        self.forget()
+
+    def priced(self, cents: int | Failed) -> None:
+        pass
+
+    @on_forget
+    def closed(self) -> None:
+        self.receipt(self.cents)

@@ -158,7 +158,10 @@ impl NodeProcesses {
 
     /// Returns the link to the active board's live page.
     pub(super) fn page(&self) -> Option<String> {
-        self.boards.iter().find_map(|board| Some(page_key::link(board.status()?.node.page?, &board.data)))
+        self.boards.iter().find_map(|board| {
+            let status = board.status().filter(|status| !status.is_standby())?;
+            Some(page_key::link(status.node.page?, &board.data))
+        })
     }
 
     fn log_path(&self) -> PathBuf {

@@ -131,7 +131,8 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Check
         .problems
         .into_iter()
         .filter(|problem| problem.kind != AlarmKind::Disconnected);
-    found.extend(problems.map(|problem| {
+    found.extend(problems.map(|mut problem| {
+        problem.text = with_data_in(&problem.text, data);
         let advice = with_data_in(problem.advice, data);
         let advice = match problem.command {
             Some(command) => format!("{advice} `{}`", with_data(&command, data)),

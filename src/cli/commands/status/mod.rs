@@ -117,7 +117,7 @@ pub(crate) fn answer(
     let now = LocalTime::from_wall_ms(wall_ms());
     for problem in report.problems.iter().take(problems_max) {
         let mark = paint("!", RED, colour);
-        let describe = wrap(&describe(problem, now), width.saturating_sub(INDENT.len()));
+        let describe = wrap(&with_data_in(&describe(problem, now), data), width.saturating_sub(INDENT.len()));
         lines.extend(describe.iter().enumerate().map(|(at, line)| match at {
             0 => format!("{mark} {line}"),
             _ => format!("{INDENT}{line}"),

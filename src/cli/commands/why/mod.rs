@@ -4,7 +4,8 @@ mod screen;
 
 use std::path::Path;
 
-use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdCalls, Period};
+use fogfun_advice::referral;
+use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdCalls, Period, Status};
 use fogfun_host::node::start::require_data;
 use fogfun_host::operator::admin::to_line;
 
@@ -85,6 +86,7 @@ pub(crate) fn why(arguments: Why) -> Result<Exit, Failure> {
             crate::cli::node::addresses::warn_of_unknown_type(&data, function_type);
             print_recent_addresses(&data);
         }
+        print_other_journals(&data, history.has_more);
         Ok(if is_empty { Exit::NotFound } else { Exit::Done })
     })
 }
@@ -98,6 +100,15 @@ fn print_start_note(history: &IdCalls, is_search: bool, since_unix_ms: Option<u6
         && !history.calls.is_empty()
     {
         print(&format!("This board's journal of function calls begins at {}.", span::time(begin)));
+    }
+}
+
+/// Names the other boards that have calls. The active board does so once its own calls are all listed.
+fn print_other_journals(data: &Path, has_more: bool) {
+    let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return };
+    let Ok(status) = Status::decode(&line) else { return };
+    if let Some(text) = referral::for_journal(&status).filter(|_| status.is_standby() || !has_more) {
+        print(&text);
     }
 }
 

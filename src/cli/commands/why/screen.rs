@@ -211,7 +211,8 @@ impl EntryFormatter {
         causes.dedup_by(|one, other| one.is_timer && one.caller == other.caller && one.value == other.value);
         let unknown =
             call.has_unknown_cause.then(|| format!("{INDENT}after a call that the journal cannot name"));
-        let lines = causes.into_iter().flat_map(|cause| self.cause(cause)).chain(unknown);
+        let more = call.has_more_causes.then(|| format!("{INDENT}after earlier calls, which are not listed"));
+        let lines = causes.into_iter().flat_map(|cause| self.cause(cause)).chain(unknown).chain(more);
         lines.map(|line| paint(&fit(&line, self.width), FAINT, self.colour)).collect()
     }
 

@@ -53,6 +53,14 @@ impl Declarations {
         self.shape(function_type, field)[0] == "optional" || field.default.is_none()
     }
 
+    /// If the field is a list of `NamedTuple`s, returns the names of their items, which are not stored.
+    pub fn item_names(&self, function_type: &str, field: &Field) -> Option<Vec<&str>> {
+        let shape = &self.classes[function_type]["fields"][field.state.as_str()]["named_type"];
+        let list = if shape[0] == "optional" { &shape[1] } else { shape };
+        let (_, items) = list[1].as_array()?.split_first()?;
+        items.iter().map(|item| item[1].as_str().filter(|_| item[0] == "named")).collect()
+    }
+
     fn shape(&self, function_type: &str, field: &Field) -> &Value {
         &self.classes[function_type]["fields"][field.state.as_str()]["type"]
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use fogfun_advice::referral;
 use fogfun_cluster::checkpoint::MajorityDigest;
 use fogfun_cluster::members::MEMBERS_MAX;
 use fogfun_cluster::membership::{JoiningBoard, MembershipStage};
@@ -201,6 +202,11 @@ impl<'m> StatusView<'m> {
                 None
             },
             compute: peer_info.and_then(|peer_info| peer_info.compute.as_ref()).map(status_of),
+            page: peer_info.and_then(|peer_info| {
+                let shares_machine = peer_info.host == self.member.about().host;
+                referral::page_url(&self.name_of(board), peer_info.page?, shares_machine)
+            }),
+            has_calls: peer_info.is_some_and(|peer_info| peer_info.has_calls.is_some()),
         }
     }
 

@@ -172,7 +172,7 @@ impl FollowerLoop {
         if request == AdminRequest::AcceptDegraded {
             return self.accept_loss(answer);
         }
-        if matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.is_search()) {
+        if matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.calls_max != Some(0)) {
             return self.journal.complete(request, AdminReply::Why(Box::default()), None, answer);
         }
         if request.is_of_boards() {
@@ -180,6 +180,7 @@ impl FollowerLoop {
         }
 
         let mut node = common_status(&self.host_status, &self.snapshots, self.compute.as_ref());
+        node.search_reached_ms = self.journal.search_reached_ms();
         node.certificates = self.certificates.status();
         node.programs = self.programs.status();
         node.replicas = self.programs.replica_status();

@@ -155,6 +155,7 @@ impl Shell {
             former_sessions: self.session_cleanup.status(),
             http: self.programs.client.status(),
             page: self.page_address,
+            search_reached_ms: self.config.journal.search_reached_ms(),
             programs: self.programs.status(),
             replicas: self.programs.replica_status(),
             journal: self.config.journal.status(),

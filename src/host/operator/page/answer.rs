@@ -11,16 +11,16 @@ use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::wording::with_data_in;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallQuery, DeadLetterFilter, IdEntry, IncompleteReasons, LETTER_BATCH_PAUSE,
-    StateFilter, TimerEntry,
+    StateEntry, StateFilter, TimerEntry,
 };
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::ErrorResponse;
 use fogfun_web::files::PageFile;
 use fogfun_web::retained::{RetainedQuery, RetainedSearch};
-use fogfun_web::routes::{ENTRIES_MAX, Route};
+use fogfun_web::routes::{ENTRIES_MAX, Route, StateAddress};
 use fogfun_web::sorted_ids::{SortedIds, SortedIdsQuery};
-use fogfun_web::{access, answers, columns};
+use fogfun_web::{access, answers, columns, contents};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
@@ -30,6 +30,7 @@ use serde_json::{Value, json};
 use smol::stream::StreamExt;
 
 use super::auth::{Login, LoginError};
+use super::entrance::Entrance;
 use super::objects::entries;
 use super::watch::EventStream;
 use super::{PageState, unexpected};
@@ -57,12 +58,28 @@ const SECURITY: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
-pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming>) -> Response<ResponseBody> {
-    let served = match shared.authenticator.authenticate(request.headers(), &shared.key).await {
-        Ok(login) => serve(shared, &login, &mut request)
+pub(super) async fn answer(shared: &Rc<PageState>, request: Request<Incoming>) -> Response<ResponseBody> {
+    admit(&shared.entrance, request, async |login, request| serve(shared, login, request).await).await
+}
+
+/// Lets `serve` answer a request that has passed the login and the access check.
+pub(super) async fn admit(
+    entrance: &Entrance,
+    mut request: Request<Incoming>,
+    serve: impl AsyncFnOnce(&Login, &mut Request<Incoming>) -> Result<Response<ResponseBody>, ErrorResponse>,
+) -> Response<ResponseBody> {
+    let Entrance { board, token, data, authenticator, key } = entrance;
+    let check_and_serve = async |login, request: &mut Request<Incoming>| {
+        // The access check comes first: a refused client's body is neither read nor validated.
+        access::check(board, token, request.uri(), request.headers(), !request.method().is_safe())?;
+        serve(&login, request).await
+    };
+
+    let served = match authenticator.authenticate(request.headers(), key).await {
+        Ok(login) => check_and_serve(login, &mut request)
             .await
-            .map_err(|refusal| ErrorResponse::new(refusal.status, with_data_in(&refusal.text, &shared.data))),
-        Err(LoginError::NeedsKey { id }) => serve_without_key(shared, &id, &request),
+            .map_err(|refusal| ErrorResponse::new(refusal.status, with_data_in(&refusal.text, data))),
+        Err(LoginError::NeedsKey { id }) => serve_without_key(entrance, &id, &request),
         Err(LoginError::Refused(refusal)) => Err(refusal),
     };
     let mut response = served.map_or_else(|refusal| refused(&refusal), secured);
@@ -73,7 +90,7 @@ pub(super) async fn answer(shared: &Rc<PageState>, mut request: Request<Incoming
     response
 }
 
-pub(super) fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {
+fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {
     let mut response = json_answer(refusal.status, &json!({ "error": refusal.text }));
     if refusal.status == StatusCode::UNAUTHORIZED {
         let asks = HeaderValue::from_static("Basic realm=\"fogfun\", charset=\"UTF-8\"");
@@ -82,7 +99,7 @@ pub(super) fn refused(refusal: &ErrorResponse) -> Response<ResponseBody> {
     secured(response)
 }
 
-fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
+pub(super) fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
     for (name, value) in SECURITY {
         response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
@@ -92,11 +109,11 @@ fn secured(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
 /// Serves only the page's files, which are the same on every node. A browser needs their script to send the
 /// key.
 fn serve_without_key(
-    shared: &PageState,
+    entrance: &Entrance,
     key_id: &str,
     request: &Request<Incoming>,
 ) -> Result<Response<ResponseBody>, ErrorResponse> {
-    access::check(&shared.board, &shared.token, request.uri(), request.headers(), false)?;
+    access::check(&entrance.board, &entrance.token, request.uri(), request.headers(), false)?;
     if let Ok(Route::File(file)) = Route::read(request.method(), request.uri(), &[]) {
         return file_answer(file, request.headers());
     }
@@ -113,18 +130,14 @@ async fn serve(
     login: &Login,
     request: &mut Request<Incoming>,
 ) -> Result<Response<ResponseBody>, ErrorResponse> {
-    // The access check comes first: a refused client's body is not read, and its request is not validated.
-    let is_change = !request.method().is_safe();
-    access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
-
     let body = shared.server.read_body(request.body_mut(), BODY_BYTES_MAX).await?.bytes();
     let headers = request.headers();
     let value = match Route::read(request.method(), request.uri(), &body)? {
         Route::File(file) => return file_answer(file, headers),
         Route::Watch(state) => return watch(shared, headers, state),
         Route::Now => shared.now().await?,
-        Route::Me => me(login, &shared.token),
-        Route::Boards => answers::boards(&shared.status().await?, &shared.board),
+        Route::Me => me(login, Some(&shared.entrance.token)),
+        Route::Boards => answers::boards(&shared.status().await?, &shared.entrance.board),
         Route::Sites => sites::to_json(&sites::summarise(&shared.status().await?).unwrap_or_default()),
         Route::Id { function_type, id } => shared.id(function_type, id).await?,
         Route::Topics => shared.topics.clone(),
@@ -168,12 +181,13 @@ async fn serve(
     Ok(json_answer(StatusCode::OK, &value))
 }
 
-fn me(login: &Login, token: &str) -> Value {
+/// A standby has no token, because it takes no changes.
+pub(super) fn me(login: &Login, token: Option<&str>) -> Value {
     let (user, key_id) = match login {
         Login::User { name } => (Some(name), None),
         Login::Key { id } => (None, Some(id)),
     };
-    json!({ "user": user, "key_id": key_id, "may_change": true, "token": token })
+    json!({ "user": user, "key_id": key_id, "may_change": token.is_some(), "token": token })
 }
 
 impl PageState {
@@ -202,13 +216,15 @@ impl PageState {
                 ids.retain(|found| exact.iter().all(|exact| exact.key != found.key));
                 ids.splice(0..0, exact);
             }
-            let mut answer = answers::answer(&request, reply, self.time())?;
+            let needs_fields = matches!(request, AdminRequest::Why { .. } | AdminRequest::IdList { .. });
+            let declared = if needs_fields { self.declarations().await } else { Declarations::default() };
+            let mut answer = answers::answer(&request, reply, &declared, self.time())?;
             let needs_classes = match &request {
                 AdminRequest::Why { query: Some(query), .. } => query.has_series,
                 other => matches!(other, AdminRequest::IdList { .. }),
             };
             if needs_classes {
-                self.add_types(&mut answer, &self.declarations().await);
+                self.add_types(&mut answer, &declared);
             }
             return Ok(with_lacks(answer, &lacks));
         }
@@ -286,7 +302,7 @@ impl PageState {
                     sorted.add(ids);
                     after = next;
                 }
-                other => return answers::answer(&request(None), other, self.time()),
+                other => return answers::answer(&request(None), other, &declared, self.time()),
             }
             if after.is_none() || matches >= SORTED_IDS_MAX || Instant::now() >= until {
                 break;
@@ -296,7 +312,8 @@ impl PageState {
         sorted.add(exact.into_iter().filter(is_listed).collect());
         let ids = sorted.into_entries();
         let matches = matches.max(ids.len());
-        let mut answer = answers::answer(&request(None), AdminReply::Ids { ids, next: after }, self.time())?;
+        let mut answer =
+            answers::answer(&request(None), AdminReply::Ids { ids, next: after }, &declared, self.time())?;
         answer["matches"] = matches.into();
         self.add_types(&mut answer, &declared);
         Ok(with_lacks(answer, &lacks))
@@ -320,8 +337,7 @@ impl PageState {
             }
         }
         answer["types"] = types.into();
-        answer["classes"] =
-            declared.objects.keys().map(|name| (name, answers::class(declared, name, &self.units))).collect();
+        answer["classes"] = answers::classes(declared, &self.units);
     }
 
     /// Returns an id's first timers, and the key after which it may have more. The node scans a limited
@@ -354,6 +370,25 @@ impl PageState {
         Ok((found, after))
     }
 
+    /// Returns the entries whose contents the view of an id lists, with their whole values.
+    async fn whole_values(&self, entries: &[StateEntry]) -> Vec<StateEntry> {
+        let mut whole = Vec::new();
+        for entry in entries.iter().filter(|entry| contents::is_listed(entry)) {
+            if !entry.value.is_cut {
+                whole.push(entry.clone());
+                continue;
+            }
+
+            let StateEntry { function_type, id, name, .. } = entry.clone();
+            if let Ok(AdminReply::State { entries, .. }) =
+                self.ask(StateAddress { function_type, id, name }.get()).await
+            {
+                whole.extend(entries);
+            }
+        }
+        whole
+    }
+
     /// Returns the state, timers and waiting messages of one id.
     pub(super) async fn id(&self, function_type: String, id: String) -> Result<Value, ErrorResponse> {
         let states = StateFilter::new(function_type.clone(), id.clone());
@@ -367,8 +402,10 @@ impl PageState {
         let (timers, timers_next) = self.timers(&function_type, &id, &mut lacks).await?;
         match (self.ask(list).await?, self.ask(why).await?) {
             (AdminReply::State { entries, next }, AdminReply::Why(calls)) => {
+                let whole = self.whole_values(&entries).await;
                 let mut answer =
                     answers::id([&function_type, &id], (&entries, next), &calls, &timers, self.time());
+                contents::add(&mut answer, &whole);
                 answer["timers_next"] = timers_next.into();
                 Ok(with_lacks(answer, &lacks))
             }
@@ -384,7 +421,7 @@ impl PageState {
 /// that was just removed; those have no states.
 fn exists(entry: &IdEntry, declared: &Declarations) -> bool {
     let has_fields = declared.objects.get(&entry.function_type).is_some_and(|class| !class.fields.is_empty());
-    !has_fields || !entry.states.is_empty() || entry.trouble.is_some()
+    !has_fields || !entry.states.is_empty() || entry.trouble.is_some() || entry.ended.is_some()
 }
 
 fn with_lacks(mut answer: Value, lacks: &IncompleteReasons) -> Value {
@@ -411,14 +448,17 @@ fn watch(
     Ok(response)
 }
 
-fn json_answer(status: StatusCode, value: &Value) -> Response<ResponseBody> {
+pub(super) fn json_answer(status: StatusCode, value: &Value) -> Response<ResponseBody> {
     let mut response = whole(status, Some("application/json"), value.to_string().into());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response.map(ResponseBody::Whole)
 }
 
 /// Sends the file compressed, as it is embedded, if the client accepts gzip.
-fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<ResponseBody>, ErrorResponse> {
+pub(super) fn file_answer(
+    file: &PageFile,
+    headers: &HeaderMap,
+) -> Result<Response<ResponseBody>, ErrorResponse> {
     let mut accepted = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let takes_gzip = accepted.any(|value| value.contains("gzip"));
     let bytes = if takes_gzip {

@@ -12,14 +12,14 @@
 
 mod answer;
 mod auth;
+mod entrance;
 mod id_counts;
-pub(crate) mod notice;
 mod objects;
+pub(crate) mod standby;
 mod watch;
 
 use std::cell::RefCell;
-use std::io::{self, ErrorKind};
-use std::net::{Ipv6Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -37,9 +37,9 @@ use fogfun_web::now::{self, MessageCountHistory, OverviewInputs, SAMPLE_MS};
 use hyper::StatusCode;
 use serde_json::Value;
 use smol::channel::Receiver;
-use smol::{Async, LocalExecutor, Timer};
+use smol::{LocalExecutor, Timer};
 
-use super::page_key::PageKey;
+use self::entrance::{Entrance, PageSockets};
 use super::{PAGE_ADDRESS, admin};
 use crate::connections::timeout::timeout;
 use crate::dev::is_under_dev;
@@ -47,12 +47,12 @@ use crate::event::ShellEvent;
 use crate::http::server::{HttpServer, RequestsPerConnection};
 use crate::sensors;
 
-/// Further consecutive ports to try before the node runs without a page.
-const PORTS_TRIED: u16 = 20;
 /// Concurrent clients. Further connections get 503. A browser opens up to six.
 const CLIENTS_MAX: usize = 32;
 /// How long the node may take to answer: a change is answered when it is durable.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long a search of the journal may take.
+const SEARCH_ANSWER_TIME_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) struct PageServerOptions<'a> {
     pub(crate) address: SocketAddr,
@@ -69,13 +69,7 @@ struct PageState {
     inbox: Arc<Inbox<ShellEvent>>,
     clock: Arc<ClockAnchor>,
     started: Instant,
-    data: PathBuf,
-    board: String,
-    /// The CSRF token that requests need in order to change something. It is new at each start of the node.
-    token: String,
-    authenticator: auth::Authenticator,
-    /// The login while there are no users, or why the node could not store a key.
-    key: Result<PageKey, String>,
+    entrance: Entrance,
     places: Vec<FlowBox>,
     declared_flows: MessageCounts,
     id_counter: id_counts::IdCounter,
@@ -95,17 +89,7 @@ pub(crate) fn listen(
     start: PageServerOptions<'_>,
     executor: &Rc<LocalExecutor<'static>>,
 ) -> Result<SocketAddr, String> {
-    let authenticator = auth::Authenticator::new(start.data.join(crate::users::USERS_FILE), start.address);
-    let address = authenticator.address();
-    let advice = "`--page ADDRESS:PORT` chooses another address";
-    let listener = bind(address).map_err(|error| format!("{address}: {error}; {advice}"))?;
-    let token = auth::token()?;
-    // Users can log in even if the disk refuses the key.
-    let key = PageKey::read_or_create(&start.data)
-        .map_err(|error| format!("cannot store the page's key: {error}; fix that, and restart the node"))
-        .inspect_err(|error| log::warn!("{error}"));
-
-    let here = listener.get_ref().local_addr().unwrap_or(address);
+    let (entrance, PageSockets { address: here, listeners }) = Entrance::open(start.address, &start.data)?;
     // `fogfun dev` prints the whole link instead.
     if !is_under_dev() {
         log_address(here);
@@ -117,11 +101,7 @@ pub(crate) fn listen(
         inbox: Arc::clone(start.inbox),
         clock: Arc::clone(start.clock),
         started: Instant::now(),
-        data: std::path::absolute(&start.data).unwrap_or_else(|_| start.data.clone()),
-        board: sensors::host_name(),
-        token,
-        authenticator,
-        key,
+        entrance,
         places: places(application),
         declared_flows: declared_flows(application),
         id_counter: id_counts::IdCounter::default(),
@@ -136,7 +116,7 @@ pub(crate) fn listen(
     });
 
     executor.spawn(sample(Rc::clone(&shared), start.commits)).detach();
-    for listener in [Some(listener), bind_ipv6_twin(here)].into_iter().flatten() {
+    for listener in listeners {
         let shared = Rc::clone(&shared);
         let handler = async move |request| answer::answer(&shared, request).await;
         server.serve("page", listener, executor, handler).detach();
@@ -151,41 +131,6 @@ fn log_address(here: SocketAddr) {
     }
     if here.ip() == PAGE_ADDRESS.ip() {
         log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
-    }
-}
-
-/// Binds the same port on `::1` if the page is on 127.0.0.1. Browsers and SSH try `::1` first for
-/// `localhost`, so another account that listened there would receive the login.
-fn bind_ipv6_twin(here: SocketAddr) -> Option<Async<TcpListener>> {
-    if here.ip() != PAGE_ADDRESS.ip() {
-        return None;
-    }
-
-    let twin = SocketAddr::from((Ipv6Addr::LOCALHOST, here.port()));
-    match Async::<TcpListener>::bind(twin) {
-        Ok(listener) => Some(listener),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            log::warn!("another program listens at {twin}: open the page at {here}, and not at `localhost`");
-            None
-        }
-        // The board has no IPv6.
-        Err(_) => None,
-    }
-}
-
-/// Binds the first free port from `wanted` on.
-fn bind(wanted: SocketAddr) -> io::Result<Async<TcpListener>> {
-    let mut address = wanted;
-    loop {
-        match Async::<TcpListener>::bind(address) {
-            Err(error)
-                if error.kind() == ErrorKind::AddrInUse
-                    && address.port() < wanted.port().saturating_add(PORTS_TRIED) =>
-            {
-                address.set_port(address.port().saturating_add(1));
-            }
-            bound => return bound,
-        }
     }
 }
 
@@ -235,7 +180,11 @@ impl PageState {
     }
 
     async fn request(&self, request: AdminRequest) -> Result<AdminAnswer, ErrorResponse> {
-        let answer = timeout(ANSWER_TIME_MAX, admin::request(&self.inbox, request)).await.flatten();
+        // A search ends when its client goes away.
+        let is_search =
+            matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.calls_max != Some(0));
+        let time_max = if is_search { SEARCH_ANSWER_TIME_MAX } else { ANSWER_TIME_MAX };
+        let answer = timeout(time_max, admin::request(&self.inbox, request)).await.flatten();
         let text = "the node does not answer: it is stopping, or its storage hangs";
         answer.ok_or_else(|| ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, text))
     }
@@ -246,11 +195,11 @@ impl PageState {
         let uptime_ms = self.uptime_ms();
         self.history.borrow_mut().catch_up(uptime_ms);
         let around = OverviewInputs {
-            board: &self.board,
-            data: &self.data,
+            board: &self.entrance.board,
+            data: &self.entrance.data,
             clock: self.time(),
             uptime_ms,
-            storage_bytes: sensors::storage_bytes(&self.data),
+            storage_bytes: sensors::storage_bytes(&self.entrance.data),
             places: &self.places,
             declared_flows: &self.declared_flows,
             id_counts: &id_counts,

@@ -22,7 +22,7 @@ type Answer = (StatusCode, Value);
 
 impl PageState {
     pub(super) async fn declarations(&self) -> Declarations {
-        declarations::read_aside(self.data.clone()).await
+        declarations::read_aside(self.entrance.data.clone()).await
     }
 
     /// Sets a state if it still has the value that the operator saw.

@@ -61,7 +61,12 @@ impl EventStream {
             if self.sent_at.is_some() {
                 Timer::after(INTERVAL).await;
             }
-            self.shared.authenticator.authenticate(&self.headers, &self.shared.key).await.ok()?;
+            self.shared
+                .entrance
+                .authenticator
+                .authenticate(&self.headers, &self.shared.entrance.key)
+                .await
+                .ok()?;
 
             let is_due = self.sent_at.is_none_or(|at| at.elapsed() >= SILENCE_MAX);
             let mut events = String::new();

@@ -8,6 +8,8 @@ import traceback
 import zlib
 from typing import Any, Iterable, NamedTuple
 
+from .._values.key_advice import advise_key
+
 FAILED_TICK = "_fogfun_schedule"
 """The attribute of a function's exception that has a note for its summary, if the message was a tick."""
 OF_ASKED_FUNCTION = "_fogfun_asked"
@@ -95,7 +97,7 @@ def report_unused(typename: str, state: str, attribute: str) -> None:
         _UNUSED_LOGGED.add(unused)
         print(
             f"the state `{state}` of {typename} has the attribute `{attribute}`, which its dataclass does not"
-            f' declare. Its value is kept. If you have renamed it, write `Annotated[…, Key("{attribute}")]`',
+            f" declare. Its value is kept. If you have renamed it, {advise_key(attribute)}",
             file=sys.stderr,
         )
     # The node may discard a reply, so each load is reported.

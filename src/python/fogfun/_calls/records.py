@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from time import time as _unix_time
-from typing import Any, Dict, List, Optional, Tuple, Union
+from typing import Any, Dict, List, Optional, Tuple
 
 from statefun import Context, Message
 
@@ -42,7 +42,7 @@ class Record:
     _now: Optional[float] = field(default=None, compare=False, repr=False)
     """When the call began, in Unix seconds."""
 
-    def is_older_than(self, age: Union[timedelta, float]) -> bool:
+    def is_older_than(self, age: timedelta | float) -> bool:
         """Whether the record is `queued`, or its `time` differs from now by more than these seconds."""
         seconds = age.total_seconds() if isinstance(age, timedelta) else age
         now = _unix_time() if self._now is None else self._now

@@ -4,11 +4,11 @@ The node keeps the declarations that last ran, and compares the next ones with t
 
     version, name, place
     classes        by type: name, place, id, input_ids, fields, windows, reducers, methods, topics
-      fields       by state: name, place, type, expires, topic, has_entity, unique_ids
+      fields       by state: name, place, type, expires, topic, has_entity, unique_ids, renamed_line
       windows      by state: whether they have `reduce`
       reducers     by state: a checksum of the code of `reduce`
       methods      by stored name: name, place, is_input, is_sent, timer_keys, parameters
-    dataclasses    by name and key: name, type, is_required, default
+    dataclasses    by name and key: name, type, is_required, default, renamed_line
     objects        by type, what the commands and the page need: see src/core/admin/objects.rs
     functions      the types that are not classes
 
@@ -36,6 +36,7 @@ from .._codecs.stored import StoredCodecs
 from .._questions.continuations import may_continue, takes_found
 from .._serving.batch import bound_functions
 from .._values.typed import CONTENT
+from .renamed_lines import RenamedLines
 from .sources import stored_calls, timer_keys
 
 Declared = Dict[str, Any]
@@ -152,15 +153,16 @@ class _Writer:
         self._names: dict[int, str] = {}
         self._timer_keys = timer_keys(app)
         self._keywords = stored_calls(app)
+        self._lines = RenamedLines()
 
     def of_class(self, members: Members) -> Declared:
         methods = {
-            method.name: self._of_method(attribute, method, str(members.place_of(attribute)))
+            method.name: self._of_method(members, attribute, method)
             for attribute, method in members.methods.items()
             if attribute not in members.built_in
         }
         fields = {
-            field.spec.name: self._of_field(attribute, field, str(members.place_of(attribute)))
+            field.spec.name: self._of_field(members, attribute, field)
             for attribute, field in members.fields.items()
         }
         return {
@@ -175,24 +177,25 @@ class _Writer:
             "topics": _topics(members),
         }
 
-    def _of_field(self, attribute: str, field: StoredField, place: str) -> Declared:
+    def _of_field(self, members: Members, attribute: str, field: StoredField) -> Declared:
         """A `None` that is the default is never stored."""
         shape = field.codec.shape
         is_none_left_out = field.none_clears and shape[0] == "optional"
         return {
             "name": attribute,
-            "place": place,
+            "place": str(members.place_of(attribute)),
             **self._of_type(shape[1] if is_none_left_out else shape),
             "expires": field.spec.duration,
             "topic": field.output.to if field.output else None,
             "has_entity": _has_entity(field),
             "unique_ids": _unique_ids(field),
+            "renamed_line": self._lines.of_field(members.cls, attribute),
         }
 
-    def _of_method(self, attribute: str, method: Method, place: str) -> Declared:
+    def _of_method(self, members: Members, attribute: str, method: Method) -> Declared:
         declared: Declared = {
             "name": attribute,
-            "place": place,
+            "place": str(members.place_of(attribute)),
             "is_input": method.is_input,
             "is_sent": False,
             "timer_keys": sorted(self._timer_keys.get(attribute, ())),
@@ -216,6 +219,7 @@ class _Writer:
                     "is_required": parameter.default is parameter.empty,
                     "is_positional": parameter.kind is not parameter.KEYWORD_ONLY,
                     "is_named": parameter.name in self._keywords.get(attribute, ()),
+                    "renamed_line": self._lines.with_key(members.cls, f"{attribute}.{parameter.name}"),
                 }
             )
         return declared
@@ -249,4 +253,5 @@ class _Writer:
             **self._of_type(attribute.codec.shape),
             "is_required": attribute.is_required,
             "default": _default_of(cls, attribute),
+            "renamed_line": self._lines.with_key(cls, attribute.name),
         }

@@ -20,6 +20,7 @@ from .._codecs.codec import Codec, convert
 from .._codecs.unused import UNUSED, UnusedAttributes
 from .._serving import forks, stop
 from .._values.json import read_json
+from .._values.key_advice import advise_key
 from .._values.typed import CONTENT, TYPENAME
 from .declarations import Place
 
@@ -130,7 +131,7 @@ def read_delivery(codec: Codec, plain: dict[str, Any]) -> Delivery[Any]:
         retry = "" if "asker" in plain else ", and run `fogfun dlq retry`"
         raise Reject(
             f"the value has the attribute `{key}`, which its dataclass does not declare. If you have"
-            f' renamed it, write `Annotated[…, Key("{key}")]`{retry}'
+            f" renamed it, {advise_key(key)}{retry}"
         )
     return Delivery(plain["key"], plain["id"], value)
 

@@ -227,7 +227,7 @@ class _Structure:
                     stored if type(stored) is codec.exact else convert(codec.load, stored, f".{name}")
                 )
             elif is_required:
-                raise Missing(codec.description, plain, name)
+                raise Missing(codec, plain, name)
         loaded = self._construct(values)
         if self._runs_own_code or len(values) < len(plain):
             self._restore(loaded, dict(plain))

@@ -133,6 +133,17 @@ def is_continuation(method: Method) -> bool:
 
 
 @lru_cache(maxsize=1024)
+def row_keys(method: Method) -> tuple[str, ...]:
+    """The keys that the dataclass in the method's `Found[…]` reads. A `dict` has none."""
+    first = _answer_parameter(method.parameters)
+    options = _answer_options(first.annotation, method.globals) if first else []
+    rows = [get_args(option)[0] for option in options if get_origin(option) is Found]
+    if len(rows) != 1 or not dataclasses.is_dataclass(rows[0]):
+        return ()
+    return tuple(OutsideCodecs(method.globals).of(rows[0]).shape[2])
+
+
+@lru_cache(maxsize=1024)
 def takes_found(method: Method) -> bool:
     """Whether the first parameter names `Found`. So `flink move` knows which classes ask for lists."""
     try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import binascii
 import copy
+from decimal import Decimal
 from typing import Any
 
 from .._classes.members import Members
@@ -52,6 +53,9 @@ class Selection:
 
     def order_by(self, field: str) -> Selection:
         """Orders the rows by a field, or with `-` before its name in descending order. The id breaks ties."""
+        if self._order:
+            raise TypeError(f"a list has one order, and this one is by `{self._order}`")
+
         name = str(field).removeprefix("-")
         if _kind(self._codec(name).shape) in _WITHOUT_ORDER:
             raise TypeError(f"the values of `{name}` have no order: choose a number, a text or a time")
@@ -81,10 +85,17 @@ class Selection:
 
         if operator == "contains":
             if kind not in ("str", *_COLLECTIONS):
-                raise TypeError(f"`contains` needs a text, a list, a set or a dictionary, which `{name}` is not")
+                raise TypeError(
+                    f"`contains` needs a text, a list, a set or a dictionary, which `{name}` is not"
+                )
             codec = codec.part or codec
         elif operator not in ("==", "!=") and kind in _WITHOUT_ORDER:
             raise TypeError(f"the values of `{name}` have no order, so `{operator}` cannot compare them")
+
+        if value is not None and _kind(codec.shape) == "dataclass":
+            raise TypeError(f"a list cannot compare the dataclass in `{name}`: use a field for each part")
+        if type(value) is int and _kind(codec.shape) == "Decimal":
+            value = Decimal(value)
         return {"field": name, "operator": operator, "value": convert(codec.dump, value, name)}
 
     def _codec(self, name: str) -> Codec:

@@ -37,7 +37,11 @@ class Bodies(unittest.TestCase):
         self.assertIn("rawMethods: [shop/door/hook]\n", wiring(app, "app.py"))
 
         harness = Harness(app)
-        for method, body, stored in [("hook", "1234", b"1234"), ("hook", 7, b"7"), ("fields", {"body": "31"}, b"1")]:
+        for method, body, stored in [
+            ("hook", "1234", b"1234"),
+            ("hook", 7, b"7"),
+            ("fields", {"body": "31"}, b"1"),
+        ]:
             harness.request(f"/shop/door/a/{method}", body)
             self.assertEqual(harness.state("shop/door", "a", "body"), stored)
 

@@ -224,7 +224,9 @@ class MisspeltKeys(unittest.TestCase):
                 harness.publish("in/x/y", payload)
         self.assertEqual(len(caught), 1)
         self.assertRegex(str(caught[0].message), r'Params: `switch_0` has its default.*Key\("switch:0"\)')
-        self.assertIn("Import `Annotated` from `typing`, and `Key` from `fogfun`", str(caught[0].message))
+        self.assertIn(
+            "with `from typing import Annotated` and `from fogfun import Key`", str(caught[0].message)
+        )
 
 
 class Annotations(unittest.TestCase):

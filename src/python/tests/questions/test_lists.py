@@ -68,7 +68,11 @@ def club(selection: str, *edits: tuple[str, str]) -> Harness:
 
 
 def reply(harness: Harness) -> Any:
-    return next(value for function, _, value in harness.request("/club/desk/a/show").messages if function == "fogfun/http")
+    return next(
+        value
+        for function, _, value in harness.request("/club/desk/a/show").messages
+        if function == "fogfun/http"
+    )
 
 
 def ids(selection: str) -> list[str]:
@@ -125,11 +129,19 @@ class Lists(unittest.TestCase):
             ('Member.all().where("days", "contains", "monday")', "must be a `date`"),
             ('Member.all().where("days", "<", set())', "no order"),
             ('Member.all().order_by("-loans")', "no order"),
+            ('Member.all().order_by("name").order_by("cents")', "has one order"),
             ("Member.all().limit(-1)", "number of rows"),
             ("Member.all()" + ".where(cents=1)" * 17, "at most 16"),
         ]:
             with self.subTest(selection), self.assertRaisesRegex(Exception, words):
                 reply(club(selection))
+
+    def test_a_decimal_compares_with_a_whole_number(self) -> None:
+        self.assertEqual(ids('Member.all().where("fee", ">", 9)'), ["m9"])
+
+    def test_each_attribute_of_a_row_must_be_listed(self) -> None:
+        with self.assertRaisesRegex(TypeError, "have no `fee`: add it to `all`"):
+            reply(club('Member.all("name", "seen")', ("Found[dict]", "Found[Row]")))
 
     def test_the_continuation_must_name_found_and_the_declarations_name_it(self) -> None:
         with self.assertRaisesRegex(TypeError, r"Found\[dict\] \| Failed"):

@@ -46,6 +46,7 @@ impl ChannelMistakes {
                 | ChannelItem::IdQuery(_)
                 | ChannelItem::IdPage(_)
                 | ChannelItem::Scan(_)
+                | ChannelItem::Cause(_)
                 | ChannelItem::Post(_)
                 | ChannelItem::SessionUpdate(_)
                 | ChannelItem::Move(_)
