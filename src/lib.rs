@@ -52,109 +52,6 @@
 //! # fn main() { an_open_door_raises_an_alert().unwrap() }
 //! ```
 //!
-//! [The guide](guide) continues from here, and [`Cx`](objects::Cx) shows what a method can do. The rest of
-//! this page is about StateFun's model, on which [`objects`] build.
-//!
-//! # An application of handlers
-//!
-//! This program watches fridges. Each fridge counts its readings, and raises an alarm if it stays warm for
-//! ten minutes. The count, the timer and the alarm survive any crash, and no reading counts twice.
-//!
-//! ```
-//! use std::time::Duration;
-//!
-//! use fogfun::{Context, FunctionError, Handlers, Module, PersistedValue, TypeName};
-//! use serde::{Deserialize, Serialize};
-//!
-//! /// Which records reach the function, and where its results go. Usually this is the file `module.yaml`.
-//! const MODULE_YAML: &str = r"
-//! kind: fogfun.mqtt.v1/ingress
-//! spec:
-//!   id: home/readings
-//!   address: mqtt://localhost
-//!   topics:
-//!     - topic: fridge/{id}/reading
-//!       format: json
-//!       targets: [home/fridge]
-//! ---
-//! kind: fogfun.mqtt.v1/egress
-//! spec:
-//!   id: home/alarms
-//!   address: mqtt://localhost
-//!   topic: fridge/{caller.id}/alarm
-//!   format: text
-//! ";
-//!
-//! const FRIDGE: TypeName = TypeName::from_static("home/fridge");
-//! const ALARMS: TypeName = TypeName::from_static("home/alarms");
-//! /// Each fridge has its own value under this name.
-//! const STATUS: PersistedValue<Status> = PersistedValue::new("status");
-//! const PATIENCE: Duration = Duration::from_secs(10 * 60);
-//!
-//! /// What a sensor publishes: `{"celsius": 4.5}`.
-//! #[derive(Serialize, Deserialize)]
-//! struct Reading {
-//!     celsius: f64,
-//! }
-//!
-//! #[derive(Default, Serialize, Deserialize)]
-//! struct Status {
-//!     readings: u64,
-//!     is_warm: bool,
-//! }
-//!
-//! /// The timer that a warm fridge sends to itself.
-//! #[derive(Serialize, Deserialize)]
-//! struct StillWarm;
-//!
-//! fogfun::json_value!(Reading, "home/reading");
-//! fogfun::json_value!(Status, "home/status");
-//! fogfun::json_value!(StillWarm, "home/still-warm");
-//!
-//! fn reading(context: &mut Context<'_>, reading: Reading) -> Result<(), FunctionError> {
-//!     let status = STATUS.get_or_default(context)?;
-//!     let is_warm = reading.celsius > 8.0;
-//!     if is_warm && !status.is_warm {
-//!         let fridge = context.self_address().clone();
-//!         context.send_after_with_token(PATIENCE, fridge, StillWarm, "warm")?;
-//!     }
-//!     if !is_warm && status.is_warm {
-//!         context.cancel("warm")?;
-//!     }
-//!     STATUS.set(context, Status { readings: status.readings + 1, is_warm })
-//! }
-//!
-//! fn still_warm(context: &mut Context<'_>, _timer: StillWarm) -> Result<(), FunctionError> {
-//!     let status = STATUS.get_or_default(context)?;
-//!     context.egress(&ALARMS, format!("too warm after {} readings", status.readings))
-//! }
-//!
-//! fn module() -> Module {
-//!     Module::new().bind(FRIDGE, Handlers::new().on(reading).on(still_warm))
-//! }
-//!
-//! # mod program { use super::*;
-//! fn main() -> std::process::ExitCode {
-//!     fogfun::run(module().specification_embedded(MODULE_YAML))
-//! }
-//! # }
-//!
-//! // The test runs the application in a simulator. Each seed crashes it at other moments.
-//! # /*
-//! #[test]
-//! # */
-//! fn a_warm_fridge_raises_one_alarm() -> Result<(), Box<dyn std::error::Error>> {
-//!     fogfun::testing::Run::new(module(), MODULE_YAML)?
-//!         .publish("fridge/kitchen/reading", r#"{"celsius": 4.5}"#)
-//!         .publish("fridge/kitchen/reading", r#"{"celsius": 9.5}"#)
-//!         .wait(2 * PATIENCE)
-//!         .expect("fridge/kitchen/alarm", ["too warm after 2 readings"])
-//!         .seeds(0..10)?;
-//!     Ok(())
-//! }
-//! # fn main() { a_warm_fridge_raises_one_alarm().unwrap() }
-//! ```
-//!
 //! [`run`] gives the program its command line. With a Mosquitto on this machine, `cargo run -- run` starts
 //! the node, and `cargo run -- status` says how it is doing.
 //!
@@ -162,23 +59,17 @@
 //!
 //! | to | see |
 //! |---|---|
-//! | write a whole application as structs and methods | [`objects`] |
-//! | handle messages | [`Handlers`], [`Module::bind`] |
-//! | send messages and results, set timers, read the time | [`Context`] |
-//! | keep state | [`PersistedValue`], [`PersistedTable`], [`PersistedAppendingBuffer`], [`Expiration`] |
+//! | build an application step by step | [the guide](guide) |
+//! | look up fields, inputs, outputs and questions | [the reference](mod@reference), [`objects`] |
+//! | send messages and results, set timers, ask, read the time | [`Cx`](objects::Cx) |
 //! | add up readings by the hour or the day | [`Windows`] |
-//! | use your own types, and change them later | [`json_value!`], [`value`] |
-//! | fail, or refuse a message | [`FunctionError`], [`ErrorContext`] |
-//! | ask a web service | [`Context::ask`], [`Handlers::on_answer`] |
-//! | call a slow service | [`Module::bind_operation`] |
-//! | choose the addresses of a record | [`Module::bind_router`] |
-//! | test one function, or the whole application under crashes | [`testing::Harness`], [`testing::Run`] |
+//! | test an application, also under crashes | [`objects::Harness`], [`testing::Run`] |
 //! | leave out Kafka, the live page or other parts | [the features](mod@reference#features) |
 //! | run a node inside a program with its own command line | [`Node`] |
+//! | use StateFun's lower-level model, with operations and routers | [its guide](guide_to_handlers), [its reference](reference_of_handlers) |
 //!
-//! [A guide](guide_to_handlers) builds a program of handlers, and [the reference](reference_of_handlers) has
-//! the details. The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which
-//! links to their keys.
+//! The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which links to their
+//! keys.
 
 // The demo includes the functions of an example, which refer to this crate by its name.
 extern crate self as fogfun;

@@ -1,33 +1,30 @@
 //! A map cell lists its free drivers. It removes a driver that it offers to a ride, so no driver is offered
 //! twice.
 
-use fogfun::{Context, FunctionError, Handlers, PersistedTable};
+use std::collections::VecDeque;
 
-use crate::words::{Find, Found, Presence, sender};
+use fogfun::objects::prelude::*;
 
-/// Free drivers with their arrival times. The earliest is offered first.
-const DRIVERS: PersistedTable<String, u64> = PersistedTable::new("drivers");
+use crate::ride::Ride;
 
-pub(crate) fn handlers() -> Handlers {
-    Handlers::new().on(on_find).on(on_presence)
+#[derive(Default, State)]
+pub(crate) struct Cell {
+    /// The driver who has waited longest comes first.
+    pub(crate) drivers: VecDeque<String>,
 }
 
-fn on_find(context: &mut Context<'_>, _: Find) -> Result<(), FunctionError> {
-    let first = DRIVERS.entries(context)?.into_iter().min_by_key(|(_, came)| *came);
-    let driver = first.map(|(driver, _)| driver);
-    if let Some(driver) = &driver {
-        DRIVERS.remove(context, driver)?;
+#[function("rides/cell")]
+impl Cell {
+    pub(crate) fn find(&mut self, cx: &mut Cx<Self>, ride: String) {
+        cx.send(Ride::of(ride).found(self.drivers.pop_front()));
     }
-    context.reply(Found { driver })
-}
 
-fn on_presence(context: &mut Context<'_>, presence: Presence) -> Result<(), FunctionError> {
-    let driver = sender(context)?;
-    match presence {
-        Presence::Enter => {
-            let now_ms = context.now_ms();
-            DRIVERS.set(context, driver.id(), now_ms)
-        }
-        Presence::Leave => DRIVERS.remove(context, driver.id()),
+    pub(crate) fn enter(&mut self, driver: String) {
+        self.leave(driver.clone());
+        self.drivers.push_back(driver);
+    }
+
+    pub(crate) fn leave(&mut self, driver: String) {
+        self.drivers.retain(|free| *free != driver);
     }
 }

@@ -11,6 +11,7 @@
 use std::process::ExitCode;
 
 use fogfun::Module;
+use fogfun::objects::App;
 
 mod cell;
 mod driver;
@@ -18,15 +19,14 @@ mod passenger;
 mod ride;
 mod words;
 
-use words::{CELL, DRIVER, PASSENGER, RIDE};
+fn app() -> App {
+    App::new("rides")
+        .with::<passenger::Passenger>()
+        .with::<ride::Ride>()
+        .with::<cell::Cell>()
+        .with::<driver::Driver>()
+}
 
 fn main() -> ExitCode {
-    fogfun::run(
-        Module::new()
-            .specification_embedded(include_str!("module.yaml"))
-            .bind(PASSENGER, passenger::handlers())
-            .bind(RIDE, ride::handlers())
-            .bind(CELL, cell::handlers())
-            .bind(DRIVER, driver::handlers()),
-    )
+    fogfun::run(Module::from(app()).specification_embedded(include_str!("module.yaml")))
 }

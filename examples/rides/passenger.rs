@@ -1,29 +1,37 @@
-//! The passenger function starts and numbers rides, one at a time.
+//! A passenger starts and numbers rides, one at a time.
 
-use fogfun::{Address, Context, FunctionError, Handlers, PersistedValue};
+use fogfun::objects::prelude::*;
 
-use crate::words::{Arrived, Ask, News, RIDE, Request, publish};
+use crate::ride::Ride;
+use crate::words::{News, Route};
 
-/// Rides asked for so far.
-const RIDES: PersistedValue<i64> = PersistedValue::new("rides");
-const IS_UNDER_WAY: PersistedValue<bool> = PersistedValue::new("is_under_way");
-
-pub(crate) fn handlers() -> Handlers {
-    Handlers::new().on(on_ask).on(on_arrived)
+#[derive(Default, State)]
+pub(crate) struct Passenger {
+    /// Rides asked for so far.
+    rides: u32,
+    is_under_way: bool,
 }
 
-fn on_ask(context: &mut Context<'_>, ask: Ask) -> Result<(), FunctionError> {
-    if IS_UNDER_WAY.get(context)?.is_some() {
-        return Err("a passenger who rides asks for another ride".into());
+#[function("rides/passenger")]
+impl Passenger {
+    #[egress(format = "json")]
+    const NEWS: Output<News> = Output::new("news/passenger/{id}");
+
+    #[on("passengers", id = "{/passenger}")]
+    fn asked(&mut self, cx: &mut Cx<Self>, route: Route) -> Result {
+        if self.is_under_way {
+            return reject("a passenger who rides asks for another ride");
+        }
+
+        self.is_under_way = true;
+        self.rides += 1;
+        let ride = Ride::of(format!("{}-{}", cx.id(), self.rides));
+        cx.send(ride.request(cx.id().to_owned(), route));
+        Ok(())
     }
-    IS_UNDER_WAY.set(context, true)?;
-    let rides = RIDES.update(context, |rides| rides.unwrap_or(0) + 1)?;
-    let ride = Address::new(RIDE, &format!("{}-{rides}", context.self_address().id()))?;
-    context.send(ride, Request { from: ask.from, to: ask.to })
-}
 
-fn on_arrived(context: &mut Context<'_>, _: Arrived) -> Result<(), FunctionError> {
-    IS_UNDER_WAY.clear(context)?;
-    let rides = RIDES.get_or_default(context)?;
-    publish(context, News::Arrived(rides))
+    pub(crate) fn arrived(&mut self, cx: &mut Cx<Self>) {
+        self.is_under_way = false;
+        cx.publish(Self::NEWS, News::Arrived(self.rides));
+    }
 }

@@ -1,107 +1,69 @@
-//! The ride function searches cell by cell until a driver accepts, and publishes its progress.
+//! A ride searches cell by cell until a driver accepts, and publishes its progress.
 //!
 //! ```text
-//! Request ─→ Searching ─ found ─→ Offered ─ accepted ─→ Riding ─ dropped off ─→ Ended
+//! request ─→ search ─ found ─→ offer ─ accepted ─→ dropped off
 //!             ▲  │ none: the next cell; none anywhere: again, later
-//!             └──┴──────── declined ─┘
+//!             └──┴──── declined ─┘
 //! ```
 
-use std::time::Duration;
+use fogfun::objects::prelude::*;
 
-use fogfun::{Address, Context, ErrorContext, FunctionError, Handlers, PersistedValue, json_value};
-use serde::{Deserialize, Serialize};
-
-use crate::words::{
-    Answer, Arrived, DRIVER, Find, Found, News, Offer, PASSENGER, Place, Request, SearchAgain, publish,
-    sender,
-};
+use crate::cell::Cell;
+use crate::driver::Driver;
+use crate::passenger::Passenger;
+use crate::words::{News, Route};
 
 /// The pause before a new search, when no cell had a free driver.
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 
-const KNOWN: PersistedValue<Known> = PersistedValue::new("known");
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Known {
+#[derive(Default, State)]
+pub(crate) struct Ride {
     passenger: String,
-    from: Place,
-    to: Place,
-    step: Step,
+    route: Route,
+    /// How many cells the current search has asked, the nearest first.
+    cells_asked: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Step {
-    /// Asking the cell with this rank by distance, or waiting for [`SearchAgain`] after the last.
-    Searching {
-        cell: usize,
-    },
-    Offered,
-    Riding,
-    Ended,
-}
+#[function("rides/ride")]
+impl Ride {
+    #[egress(format = "json")]
+    const NEWS: Output<News> = Output::new("news/ride/{id}");
 
-json_value!(Known, "rides/ride-known");
-
-pub(crate) fn handlers() -> Handlers {
-    Handlers::new().on(on_request).on(on_found).on(on_search_again).on(on_answer)
-}
-
-fn on_request(context: &mut Context<'_>, request: Request) -> Result<(), FunctionError> {
-    let passenger = sender(context)?.id().to_owned();
-    publish(context, News::Requested)?;
-    let Request { from, to } = request;
-    search(context, Known { passenger, from, to, step: Step::Searching { cell: 0 } }, 0)
-}
-
-fn on_found(context: &mut Context<'_>, found: Found) -> Result<(), FunctionError> {
-    let ride = known(context)?;
-    let Step::Searching { cell } = ride.step else {
-        return Err("a cell answers what it was not asked".into());
-    };
-    let Some(driver) = &found.driver else {
-        return search(context, ride, cell + 1);
-    };
-
-    context.send(Address::new(DRIVER, driver)?, Offer { from: ride.from, to: ride.to })?;
-    step(context, ride, Step::Offered)
-}
-
-fn on_search_again(context: &mut Context<'_>, _: SearchAgain) -> Result<(), FunctionError> {
-    let ride = known(context)?;
-    search(context, ride, 0)
-}
-
-fn on_answer(context: &mut Context<'_>, answer: Answer) -> Result<(), FunctionError> {
-    let ride = known(context)?;
-    match (answer, &ride.step) {
-        (Answer::Accepted, Step::Offered) => {
-            let driver = sender(context)?.id().to_owned();
-            publish(context, News::Driver(driver))?;
-            step(context, ride, Step::Riding)
-        }
-        (Answer::Declined, Step::Offered) => search(context, ride, 0),
-        (Answer::DroppedOff, Step::Riding) => {
-            publish(context, News::Ended)?;
-            context.send(Address::new(PASSENGER, &ride.passenger)?, Arrived)?;
-            step(context, ride, Step::Ended)
-        }
-        _ => Err(FunctionError::new(format!("{answer:?} in {:?}", ride.step))),
+    pub(crate) fn request(&mut self, cx: &mut Cx<Self>, passenger: String, route: Route) {
+        self.passenger = passenger;
+        self.route = route;
+        cx.publish(Self::NEWS, News::Requested);
+        self.search(cx);
     }
-}
 
-fn known(context: &mut Context<'_>) -> Result<Known, FunctionError> {
-    KNOWN.get(context)?.context("no such ride")
-}
-
-/// Asks the cell with this rank by distance. After the last cell it schedules a new search.
-fn search(context: &mut Context<'_>, ride: Known, cell: usize) -> Result<(), FunctionError> {
-    match ride.from.nearest_first().get(cell) {
-        Some(place) => context.send(place.cell()?, Find)?,
-        None => context.send_after(SEARCH_PAUSE, context.self_address().clone(), SearchAgain)?,
+    /// Begins with the nearest cell. A driver who declines calls this too.
+    pub(crate) fn search(&mut self, cx: &mut Cx<Self>) {
+        self.cells_asked = 0;
+        self.ask_next_cell(cx);
     }
-    step(context, ride, Step::Searching { cell })
-}
 
-fn step(context: &mut Context<'_>, ride: Known, step: Step) -> Result<(), FunctionError> {
-    KNOWN.set(context, Known { step, ..ride })
+    pub(crate) fn found(&mut self, cx: &mut Cx<Self>, driver: Option<String>) {
+        match driver {
+            Some(driver) => cx.send(Driver::of(driver).offer(cx.id().to_owned(), self.route)),
+            None => self.ask_next_cell(cx),
+        }
+    }
+
+    pub(crate) fn accepted(&self, cx: &mut Cx<Self>, driver: String) {
+        cx.publish(Self::NEWS, News::Driver(driver));
+    }
+
+    pub(crate) fn dropped_off(&mut self, cx: &mut Cx<Self>) {
+        cx.publish(Self::NEWS, News::Ended);
+        cx.send(Passenger::of(&self.passenger).arrived());
+        cx.forget();
+    }
+
+    fn ask_next_cell(&mut self, cx: &mut Cx<Self>) {
+        match self.route.from.nearest_first().get(self.cells_asked) {
+            Some(place) => cx.send(Cell::of(place.id()).find(cx.id().to_owned())),
+            None => cx.after(SEARCH_PAUSE, cx.me().search()),
+        }
+        self.cells_asked += 1;
+    }
 }
