@@ -464,6 +464,10 @@ impl Directory for Application {
         self.operations.contains_key(operation)
     }
 
+    fn value_type(&self, function_type: &TypeName, topic: &str) -> Option<SmolStr> {
+        self.value_type_at(function_type, topic)
+    }
+
     fn nearest_function(&self, function_type: &TypeName) -> Option<TypeName> {
         nearest(function_type, self.functions.keys())
     }

@@ -21,6 +21,7 @@ mod failures;
 mod function_egress;
 mod give_up;
 mod growth;
+mod handlers;
 mod http;
 mod http_egress;
 mod idle;

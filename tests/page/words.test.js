@@ -7,7 +7,7 @@ const fs = require("fs");
 const { estate, inspect, promise, until } = require("./estate");
 
 /** The times and delays in a row's text. */
-const TIMES = /\d\d:\d\d:\d\d| in \d+\s\w+/;
+const TIMES = /(?:[A-Z]\w+day\s)?\d\d:\d\d:\d\d| in \d+\s\w+/;
 
 const callsOf = async (address) => (await estate.read(`why/estate/${address}?max=500`)).calls;
 const hasReceipt = (id) => until(async () => (await callsOf(`cart/${id}`)).some(({ sent }) => sent.some(({ topic }) => topic === `receipt/${id}`)));

@@ -54,6 +54,11 @@ pub trait Directory {
     /// Whether an operation has this name.
     fn has_operation(&self, operation: &TypeName) -> bool;
 
+    /// The `valueType` with which the records of this topic reach the function.
+    fn value_type(&self, _function_type: &TypeName, _topic: &str) -> Option<SmolStr> {
+        None
+    }
+
     /// Returns a bound function type with a similar name, to suggest for a misspelt one.
     fn nearest_function(&self, _function_type: &TypeName) -> Option<TypeName> {
         None
@@ -544,6 +549,11 @@ impl<'a> Context<'a> {
 
 /// State access, used by `PersistedValue`, `PersistedTable` and `PersistedAppendingBuffer`.
 impl Context<'_> {
+    /// The `valueType` that the record's topic has now.
+    pub(super) fn value_type_of_topic(&self) -> Option<SmolStr> {
+        self.directory.value_type(self.self_address.function_type(), self.headers?.text("topic")?)
+    }
+
     /// Calls `read` with the persisted value `name`, whatever its type, if the value exists.
     #[doc(hidden)]
     #[inline]

@@ -1,7 +1,6 @@
 //! [`Handlers`]: a function that consists of one handler for each type of message.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use crate::function::tick::{self, Tick};
 use crate::function::windows::{self, Window, Windows};
 use crate::function::{Answer, Context, FunctionError, StatefulFunction};
 use crate::state::key::CONNECTOR_TYPE;
-use crate::value::json::is_plain;
+use crate::value::json::{JSON_TYPENAME, is_plain};
 use crate::value::question::{ANSWER_TYPENAME, RawAnswer};
 use crate::value::{TypeName, TypedValue, Value, ValueError};
 
@@ -55,10 +54,8 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 /// 2. Any other message goes to the handler for its type name, or for a type whose
 ///    [earlier form](crate::json_value#an-earlier-form) has that name.
 /// 3. JSON without a type name, such as a record with `format: json` and no `valueType`, goes to the handler
-///    for `serde_json::Value`. Without that, it goes to the handler for the JSON type that it fits. If it
-///    fits several, one of them must have all the message's fields that the others have, and more. JSON
-///    that has all fields of a type, but a wrong value in one, does not go to a smaller type instead.
-/// 4. All else goes to the [`fallback`](Self::fallback).
+///    for `serde_json::Value`, or else to that for the only JSON type that is no unit struct.
+/// 4. All else goes to the [`fallback`](Self::fallback). So does such JSON if it does not fit that type.
 ///
 /// A message that no handler accepts becomes a dead letter at once, and so does a malformed message.
 #[derive(Clone, Default)]
@@ -79,13 +76,11 @@ pub struct Handlers {
 struct Handler {
     typename: &'static str,
     has_typename: fn(&str) -> bool,
-    is_json: bool,
-    /// Tests whether a message can be decoded as the handler's type.
-    check: fn(&TypedValue) -> Result<(), ValueError>,
-    /// The names of the message's fields that the handler's type has.
-    known_fields: fn(&TypedValue) -> BTreeSet<String>,
-    /// The names of all fields of the handler's type.
-    fields: fn() -> &'static [&'static str],
+    /// Whether the type is JSON, and no unit struct. A timer's type is usually one, which `null` would fit, and
+    /// a device must not be able to fire that timer.
+    may_take_plain_json: bool,
+    /// Whether a message can be decoded as the handler's type.
+    fits: fn(&TypedValue) -> bool,
     call: Arc<Call>,
 }
 
@@ -110,10 +105,8 @@ impl Handlers {
         self.typed.push(Handler {
             typename: T::TYPENAME,
             has_typename: T::has_typename,
-            is_json: T::IS_JSON,
-            check: |message| read::<T>(message).map(drop),
-            known_fields: known_fields::<T>,
-            fields: T::json_fields,
+            may_take_plain_json: T::IS_JSON && !(size_of::<T>() == 0 && T::decode(b"null").is_ok()),
+            fits: |message| read::<T>(message).is_ok(),
             call: Arc::new(move |context, message| handler(context, read(message).map_err(unreadable)?)),
         });
         self
@@ -208,6 +201,14 @@ impl Handlers {
         (!is_taken).then(|| self.not_taken(typename).to_string())
     }
 
+    /// Says why no handler can be chosen for records of this type, if they are JSON without a type name.
+    #[doc(hidden)]
+    pub fn why_ambiguous(&self, typename: &str) -> Option<String> {
+        let is_taken =
+            self.fallback.is_some() || self.typed.iter().any(|handler| (handler.has_typename)(JSON_TYPENAME));
+        (is_plain(typename) && !is_taken && self.json_handlers().count() > 1).then(|| self.ambiguity())
+    }
+
     /// Chooses the handler for a message that has no handler under its own type name, or is plain JSON.
     #[inline(never)]
     fn choose(&self, context: &Context<'_>, message: &TypedValue) -> Result<&Call, FunctionError> {
@@ -236,60 +237,47 @@ impl Handlers {
             return Ok(&*handler.call);
         }
 
-        let json_handlers = self.json_handlers().count();
-        if is_plain(&message.typename) && json_handlers > 0 {
-            return match self.json_handlers().next() {
-                // With only one candidate, skip the matching: the handler parses the JSON once, and reports
-                // any mismatch.
-                Some(only) if json_handlers == 1 && self.fallback.is_none() && !is_null(message) => {
-                    Ok(&*only.call)
-                }
-                _ => self.choose_by_shape(message),
-            };
+        if is_plain(&message.typename) {
+            return self.choose_for_plain_json(context, message);
         }
-
         self.fallback.as_deref().ok_or_else(|| self.not_taken(&message.typename))
     }
 
-    /// Chooses the handler for the JSON type that a message fits best.
-    fn choose_by_shape(&self, message: &TypedValue) -> Result<&Call, FunctionError> {
-        let mut fitting = Vec::new();
-        let mut misfits = Vec::new();
-        let mut failures = Vec::new();
-        for handler in self.json_handlers() {
-            match (handler.check)(message) {
-                Ok(()) if is_null(message) => {
-                    misfits.push(format!("`null` is not accepted as `{}`", handler.typename))
-                }
-                Ok(()) => fitting.push(handler),
-                Err(error) => {
-                    misfits.push(error.to_string());
-                    failures.push((handler, error));
-                }
-            }
-        }
+    fn choose_for_plain_json(
+        &self,
+        context: &Context<'_>,
+        message: &TypedValue,
+    ) -> Result<&Call, FunctionError> {
+        let mut candidates = self.json_handlers();
+        let first = candidates.next();
+        let has_several = candidates.next().is_some();
 
-        let chosen = match (&fitting[..], &self.fallback) {
-            ([], Some(fallback)) => return Ok(&**fallback),
-            ([], None) => {
-                let text = format!("the JSON fits no handler: {}", misfits.join("; "));
-                return Err(FunctionError::terminal(text));
-            }
-            ([only], _) => *only,
-            (several, _) => most_specific(several, message).ok_or_else(|| {
-                FunctionError::terminal(format!(
-                    "the JSON fits several handlers: {}; name its type with `valueType` in module.yaml",
-                    names(several.iter().copied())
-                ))
-            })?,
+        let chosen = if has_several {
+            // The record may have waited, or become a dead letter, before its topic got a `valueType`.
+            let typename = context.value_type_of_topic();
+            typename.and_then(|typename| self.json_handlers().find(|it| (it.has_typename)(&typename)))
+        } else {
+            first
         };
 
-        refuse_faulty(chosen, failures, message)?;
-        Ok(&*chosen.call)
+        match (chosen, self.fallback.as_deref()) {
+            (Some(handler), None) => Ok(&*handler.call),
+            (Some(handler), Some(_)) if (handler.fits)(message) => Ok(&*handler.call),
+            (_, Some(fallback)) => Ok(fallback),
+            (None, None) if has_several => Err(FunctionError::terminal(format!(
+                "{}; name its type with `valueType` in module.yaml, or with the header `fogfun-type`",
+                self.ambiguity()
+            ))),
+            (None, None) => Err(self.not_taken(&message.typename)),
+        }
     }
 
     fn json_handlers(&self) -> impl Iterator<Item = &Handler> {
-        self.typed.iter().filter(|handler| handler.is_json)
+        self.typed.iter().filter(|handler| handler.may_take_plain_json)
+    }
+
+    fn ambiguity(&self) -> String {
+        format!("JSON without a type name may be any of {}", names(self.json_handlers()))
     }
 
     fn not_taken(&self, typename: &str) -> FunctionError {
@@ -334,65 +322,6 @@ fn read<T: Value>(message: &TypedValue) -> Result<T, ValueError> {
         }
         read => read,
     }
-}
-
-/// Of several handlers that can decode a JSON message, returns the one whose type uses every field of the
-/// message that any of them uses. `None` unless there is exactly one.
-///
-/// This is needed because serde ignores unknown fields: a record `{tool, days}` also fits a struct with only
-/// `tool`.
-fn most_specific<'a>(handlers: &[&'a Handler], message: &TypedValue) -> Option<&'a Handler> {
-    let known: Vec<_> = handlers.iter().map(|handler| (handler.known_fields)(message)).collect();
-    let all: BTreeSet<&String> = known.iter().flatten().collect();
-    let mut complete = handlers.iter().zip(&known).filter(|(_, fields)| fields.len() == all.len());
-    match (complete.next(), complete.next()) {
-        (Some((handler, _)), None) => Some(*handler),
-        _ => None,
-    }
-}
-
-/// Fails if the JSON message has all fields of another handler's type, which has more fields than the chosen
-/// type, but could not be decoded as that larger type.
-///
-/// Such a record is a malformed value of the larger type. Without this check, it would be handled as a
-/// different event.
-fn refuse_faulty(
-    chosen: &Handler,
-    failures: Vec<(&Handler, ValueError)>,
-    message: &TypedValue,
-) -> Result<(), FunctionError> {
-    let present = LazyCell::new(|| field_names(message.bytes()));
-    let known = LazyCell::new(|| (chosen.known_fields)(message));
-    for (handler, error) in failures {
-        let fields = (handler.fields)();
-        let is_complete = !fields.is_empty() && fields.iter().all(|field| present.contains(*field));
-        let is_larger =
-            || known.len() < fields.len() && known.iter().all(|field| fields.contains(&field.as_str()));
-        if is_complete && is_larger() {
-            return Err(unreadable(error));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the fields of a JSON message that `T` uses: those that remain after decoding it as `T` and
-/// encoding it again.
-fn known_fields<T: Value>(message: &TypedValue) -> BTreeSet<String> {
-    let Ok(value) = read::<T>(message) else { return BTreeSet::new() };
-    &field_names(message.bytes()) & &field_names(&value.encode())
-}
-
-fn field_names(json: &[u8]) -> BTreeSet<String> {
-    match serde_json::Value::decode(json) {
-        Ok(serde_json::Value::Object(fields)) => fields.into_iter().map(|(name, _)| name).collect(),
-        _ => BTreeSet::new(),
-    }
-}
-
-/// Whether the message is the JSON `null`. No handler accepts it: a timer's type is usually a unit struct,
-/// which `null` would fit, and a device must not be able to fire that timer.
-fn is_null(message: &TypedValue) -> bool {
-    message.bytes().trim_ascii() == b"null"
 }
 
 /// Makes the error for a message that cannot be decoded. It is terminal, because a retry would read the same

@@ -44,10 +44,6 @@ impl<T: JsonType> Value for Json<T> {
     const TYPENAME: &'static str = T::TYPENAME;
     const IS_JSON: bool = true;
 
-    fn json_fields() -> &'static [&'static str] {
-        json::field_names::<T>()
-    }
-
     fn encode(&self) -> Payload {
         json::encode(T::TYPENAME, &self.0)
     }

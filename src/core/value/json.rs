@@ -8,7 +8,6 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use crate::value::fields::field_names;
 use crate::value::payload::Payload;
 use crate::value::text::without_bom;
 use crate::value::{Value, ValueError};
@@ -92,10 +91,6 @@ macro_rules! json_value {
 
             fn decode(bytes: &[u8]) -> ::core::result::Result<Self, $crate::value::ValueError> {
                 <Self as $crate::Value>::decode_named($typename, bytes)
-            }
-
-            fn json_fields() -> &'static [&'static str] {
-                $crate::value::json::field_names::<Self>()
             }
 
             fn has_typename(typename: &str) -> bool {

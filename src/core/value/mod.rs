@@ -36,7 +36,6 @@ pub mod credentials;
 mod custom;
 #[doc(hidden)]
 pub mod device_json;
-mod fields;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]

@@ -163,14 +163,8 @@ pub trait Value: Sized {
     /// The type name, `namespace/name`. It is stored with every value, so keep it once it is in use.
     const TYPENAME: &'static str;
 
-    /// Whether the encoding is JSON. A handler for such a type also gets JSON that has no type name.
+    /// Whether the encoding is JSON. A handler for such a type may also get JSON that has no type name.
     const IS_JSON: bool = false;
-
-    /// The names of the fields, if the type is a struct in JSON.
-    #[doc(hidden)]
-    fn json_fields() -> &'static [&'static str] {
-        &[]
-    }
 
     /// Encodes the value. Equal values should give equal bytes.
     fn encode(&self) -> Payload;

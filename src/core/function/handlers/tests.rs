@@ -100,58 +100,28 @@ fn a_malformed_message_is_rejected() {
 }
 
 #[test]
-fn plain_json_goes_to_the_only_type_that_it_fits() {
-    assert_eq!(echoed(customer(), plain(r#"{"cents":5,"other":1}"#)), "Paid { cents: 5 }");
+fn plain_json_goes_to_the_only_json_type_that_is_no_unit_struct() {
+    let meter = || Handlers::new().on(echo::<Timeout>).on(echo::<Finished>).on(echo::<f64>);
+    assert_eq!(echoed(meter(), plain(r#"{"kwh":5,"other":1}"#)), "Finished { kwh: 5.0 }");
+    assert!(rejected(meter(), plain(r#"{"kWh":1}"#)).contains("missing field `kwh`"));
+
     let wrapped = Handlers::new().on(echo::<Json<Finished>>);
     assert_eq!(echoed(wrapped, plain(r#"{"kwh":1}"#)), "Json(Finished { kwh: 1.0 })");
 }
 
 #[test]
-fn plain_json_that_fits_several_types_or_none_is_rejected() {
-    let reason = rejected(customer(), plain(r#"{"cents":5,"kwh":1}"#));
+fn plain_json_is_never_told_apart_by_its_fields() {
+    let reason = rejected(customer(), plain(r#"{"cents":5}"#));
     assert!(reason.contains("`test/finished`, `test/paid-2`") && reason.contains("`valueType`"), "{reason}");
-    let reason = rejected(customer(), plain(r#"{"kWh":1}"#));
-    assert!(reason.contains("missing field `kwh`") && reason.contains("missing field `cents`"), "{reason}");
-}
 
-#[test]
-fn plain_json_that_fits_several_types_goes_to_the_one_that_has_all_their_fields() {
-    #[derive(Debug, Serialize, Deserialize)]
-    struct Charged {
-        kwh: f64,
-        station: Option<String>,
-    }
-    json_value!(Charged, "test/charged");
-
-    let handlers = customer().on(echo::<Charged>);
-    let record = plain(r#"{"kwh":1,"station":"a","other":2}"#);
-    assert_eq!(echoed(handlers.clone(), record), r#"Charged { kwh: 1.0, station: Some("a") }"#);
-    for json in [r#"{"kwh":1}"#, r#"{"kwh":1,"station":"a","cents":5}"#] {
-        let reason = rejected(handlers.clone(), plain(json));
-        assert!(reason.starts_with("the JSON fits several handlers"), "{reason}");
-    }
-}
-
-#[test]
-fn a_faulty_record_does_not_count_as_one_of_a_smaller_type() {
-    #[derive(Debug, Serialize, Deserialize)]
-    struct Started {
-        kwh: f64,
-        minutes: u32,
-    }
-    json_value!(Started, "test/started");
-
-    let handlers = customer().on(echo::<Started>);
-    let reason = rejected(handlers.clone(), plain(r#"{"kwh":1,"minutes":"many"}"#));
-    assert!(reason.contains("malformed value of type `test/started`"), "{reason}");
-    assert_eq!(echoed(handlers, plain(r#"{"kwh":1,"signal":"weak"}"#)), "Finished { kwh: 1.0 }");
+    let with_fallback = customer().fallback(|context, _| context.egress(&OUT, "other"));
+    assert_eq!(echoed(with_fallback, plain(r#"{"cents":5}"#)), "other");
 }
 
 #[test]
 fn a_devices_null_fires_no_timer() {
-    assert!(rejected(customer(), plain("null")).contains("`null` is not accepted as `test/timeout`"));
     let only_a_timer = Handlers::new().on(echo::<f64>).on(echo::<Timeout>);
-    assert!(rejected(only_a_timer, plain("null")).contains("`null` is not accepted as `test/timeout`"));
+    assert!(rejected(only_a_timer, plain("null")).starts_with("no handler takes"));
 }
 
 #[test]

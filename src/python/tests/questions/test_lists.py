@@ -137,7 +137,7 @@ class Lists(unittest.TestCase):
                 reply(club(selection))
 
     def test_a_decimal_compares_with_a_whole_number(self) -> None:
-        self.assertEqual(ids('Member.all().where("fee", ">", 9)'), ["m9"])
+        self.assertEqual(ids('Member.all().where("fee", ">=", 10)'), ["m9"])
 
     def test_each_attribute_of_a_row_must_be_listed(self) -> None:
         with self.assertRaisesRegex(TypeError, "have no `fee`: add it to `all`"):
