@@ -66,7 +66,7 @@
 //! | test an application, also under crashes | [`objects::Harness`], [`testing::Run`] |
 //! | leave out Kafka, the live page or other parts | [the features](mod@reference#features) |
 //! | run a node inside a program with its own command line | [`Node`] |
-//! | use StateFun's lower-level model, with operations and routers | [its guide](guide_to_handlers), [its reference](reference_of_handlers) |
+//! | use StateFun's own model | [its guide](guide_to_handlers), [its reference](reference_of_handlers) |
 //!
 //! The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which links to their
 //! keys.

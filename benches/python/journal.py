@@ -33,7 +33,8 @@ def main() -> None:
         load = Load(port)
         record(load, arguments.readings)
         replay(arguments.fogfun, bed.directory, load.sent)
-        fill(bed.directory / "data/journal", load.sent)
+        calls = fill(bed.directory / "data/journal", load.sent)
+        time_searches(arguments.fogfun, bed.directory, calls)
         search(arguments.fogfun, bed.directory, load)
 
 
@@ -52,14 +53,28 @@ def replay(fogfun: str, folder: Path, readings: int) -> None:
     print(f"a replay of {readings:,} readings: {time.monotonic() - begin:.1f} s")
 
 
-def fill(journal: Path, readings: int) -> None:
-    """Prints the journal's size, and then fills it with copies of its first file."""
+def fill(journal: Path, readings: int) -> float:
+    """Prints the journal's size, and fills it with copies of its first file. Returns its number of calls."""
     files = sorted(journal.iterdir())
     each = sum(file.stat().st_size for file in files) / readings
     megabytes = each * 10 * DAY_SECONDS / 1e6
     print(f"{each:.0f} bytes a reading, which is {megabytes:.0f} MB a day at ten a second")
     for copy in range(FULL_BYTES // files[0].stat().st_size):
         shutil.copy(files[0], journal / f"{len(files) + 1 + copy:08}")
+    return sum(file.stat().st_size for file in journal.iterdir()) / each
+
+
+def time_searches(fogfun: str, folder: Path, calls: float) -> None:
+    for name, arguments in [
+        ("a word in one id", ["counting/counter", "7", "--find", "absent"]),
+        ("a word in all ids", ["--find", "absent"]),
+        ("a number in all ids", ["--find", "987,654.3"]),
+    ]:
+        begin = time.monotonic()
+        subprocess.run([fogfun, "why", *arguments], cwd=folder, stdout=subprocess.DEVNULL, check=False)
+        print(
+            f"a search without a match for {name}: {(time.monotonic() - begin) / calls * 1e6:.1f} µs a call"
+        )
 
 
 def search(fogfun: str, folder: Path, load: Load) -> None:

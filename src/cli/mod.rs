@@ -177,9 +177,6 @@ fn main(binary: BinaryKind, module: Module, arguments: &[String]) -> Exit {
     }
 
     let directory = data::directory_of(&mut top.command);
-    if let Some(directory) = &directory {
-        fogfun_process::logger::set_data(directory);
-    }
     ended(run_command(top.command, module).map_err(|Failure(exit, text)| match directory {
         Some(directory) => Failure(exit, data::with_data_in(&text, &directory)),
         None => Failure(exit, text),

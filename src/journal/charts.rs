@@ -37,7 +37,7 @@ pub(super) struct ChartBuilder {
     stored_ms: Option<u64>,
     /// The runtime time up to which the journal has all writes of the states that are not in `states` yet.
     known_until_ms: u64,
-    /// The time of the first call after the oldest gap so far.
+    /// The end of the oldest gap so far that a call follows.
     resumed_ms: Option<u64>,
     states: Vec<ChartedState>,
     uncharted: BTreeSet<String>,
@@ -114,7 +114,18 @@ impl ChartBuilder {
 
     /// Handles a gap in the journal, which may hide a call that has changed or renewed a state.
     pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, fields: &[DeclaredField]) {
-        self.begin_section(fields);
+        // No call lies between the end of the gap and the next one, so the states had their values since then.
+        if let Some(beginning) = &mut self.beginning {
+            let idle_ms = beginning.time.unix_ms.saturating_sub(gap.until_unix_ms);
+            beginning.time.unix_ms -= idle_ms;
+            beginning.time.runtime_ms = beginning.time.runtime_ms.saturating_sub(idle_ms);
+            self.begin_section(fields);
+        } else if self.resumed_ms.is_some_and(|resumed_ms| gap.until_unix_ms < resumed_ms) {
+            // Nothing tells the values between two gaps.
+            self.resumed_ms = Some(gap.until_unix_ms);
+            self.states.iter_mut().for_each(|state| state.unknown_since_ms = self.resumed_ms);
+        }
+
         self.known_until_ms = 0;
         self.gaps.add(from_unix_ms, gap, 0);
     }

@@ -335,7 +335,7 @@ impl Search {
         for (index, (entry, listed)) in entries.iter().zip(listed).enumerate().rev() {
             if let Some((position, call)) = listed.zip(shown_call(entry)) {
                 self.found.calls[position].rank = rank(entry, &entries[index + 1..]);
-                self.causes.add_listed(call, position);
+                self.causes.add_listed(entry, call, position);
             }
             if let Some((traceback, positions)) = self.tracebacks.take(entry, *listed) {
                 self.add_traceback(traceback, &positions);

@@ -68,8 +68,14 @@ impl TextSearch {
             return true;
         }
 
-        let shown = CallFormatter::default().call(entry, call);
-        shown.is_some_and(|shown| CallRow::new(&shown, None, fields).texts().any(|text| self.is_in(&text)))
+        let Some(shown) = CallFormatter::default().call(entry, call) else { return false };
+        let row = CallRow::new(&shown, None, fields);
+
+        // Among the calls of all ids, a row begins with its address.
+        let name = searched(&short_name(&call.address));
+        let after_name = self.wanted.strip_prefix(&name).filter(|rest| !rest.is_empty());
+        row.texts().any(|text| self.is_in(&text))
+            || after_name.is_some_and(|rest| searched(&row.message.text()).starts_with(rest))
     }
 
     pub(super) fn is_in(&self, text: &str) -> bool {
@@ -78,9 +84,9 @@ impl TextSearch {
 
     /// Whether the text is the address, with or without its namespace or its type.
     pub(super) fn names(&self, address: &Address) -> bool {
-        let whole = address.to_string();
-        let short = whole.split_once('/').map_or("", |(_, short)| short);
-        [&whole, short, address.id()].into_iter().any(|name| searched(name) == self.wanted)
+        [&address.to_string(), &short_name(address), address.id()]
+            .into_iter()
+            .any(|name| searched(name) == self.wanted)
     }
 
     /// Looks in the whole values, each after its name, as `why --full` prints them.
@@ -144,6 +150,11 @@ impl TextSearch {
     fn is_in_named(&self, name: &str, text: &str) -> bool {
         self.is_in(&format!("{name}: {text}"))
     }
+}
+
+/// The address without its namespace.
+fn short_name(address: &Address) -> String {
+    format!("{}/{}", address.function_type().name(), address.id())
 }
 
 /// Normalises a text for searching (lower case, without whitespace and the signs around names and values),

@@ -15,7 +15,7 @@ use super::workload::{CaseError, SimulationCase, Workload};
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
     (Workload::Counting, 1, 0x6a9c_9318_93b4_1fed),
-    (Workload::Counting, 2, 0x7d0c_970a_5876_db57),
+    (Workload::Counting, 2, 0x2673_76e6_e7d3_2eed),
     (Workload::Counting, 3, 0xe8ac_38c9_1b65_e149),
     (Workload::Trees, 1, 0x4faf_697f_bdc8_2c81),
     (Workload::Trees, 2, 0xf08d_8f68_c441_e74d),

@@ -131,7 +131,11 @@ impl<B: BaseRead> CallContext<'_, B> {
         let sort = self.sort_of(effects);
         let is_rare = self.journal.rare_calls.count(self.now, sort);
         if !selection.includes(is_rare) {
-            return self.note_omitted(positions, effects);
+            return if selection == RecordedCalls::Rare {
+                self.note_omitted(positions, effects)
+            } else {
+                None
+            };
         }
 
         let id = self.journal.causes.new_id(self.now, effects);

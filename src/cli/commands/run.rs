@@ -17,6 +17,7 @@ use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
 use fogfun_module::{Application, BoardProfile, compared_text, parse_duration};
 use fogfun_process::SpawnError;
+use fogfun_process::logger;
 use fogfun_process::signals::ReloadCheck;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -35,6 +36,7 @@ use crate::loading::{keep_first_client_ids, link, specification};
 use crate::{Module, loading};
 
 pub(crate) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
+    logger::set_data(&arguments.data);
     let board = board_with(&arguments.board, arguments.workers)?;
     let metrics = arguments.metrics.as_deref().map(metrics_address).transpose()?;
     let page = page_address(&arguments.page)?;

@@ -192,12 +192,6 @@ pub fn split_letter(message: &TypedValue) -> Option<(TimerLetter, TypedValue)> {
     Some((letter, TypedValue::new(TYPENAME, step.encode())))
 }
 
-/// Whether a message only tells an ended object that its last step has run.
-pub fn is_marker(message: &TypedValue) -> bool {
-    message.typename == TYPENAME
-        && Ended::decode(message.bytes()).is_some_and(|(ended, _)| ended.role == Some(Role::Marker))
-}
-
 /// Returns the Unix microseconds with which a ticket or the name of an ended object begins.
 pub fn time_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.split_once('-')?.0, 16).ok()

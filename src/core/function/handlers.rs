@@ -76,8 +76,8 @@ pub struct Handlers {
 struct Handler {
     typename: &'static str,
     has_typename: fn(&str) -> bool,
-    /// Whether the type is JSON, and no unit struct. A timer's type is usually one, which `null` would fit, and
-    /// a device must not be able to fire that timer.
+    /// Whether the type is JSON, and no unit struct. A timer's type is usually one, which `null` would fit,
+    /// and a device must not be able to fire that timer.
     may_take_plain_json: bool,
     /// Whether a message can be decoded as the handler's type.
     fits: fn(&TypedValue) -> bool,

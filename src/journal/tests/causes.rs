@@ -1,5 +1,6 @@
 //! Which call a search names as the cause of another, when equal messages wait in a mailbox.
 
+use fogfun_core::admin::objects::END_TOKEN;
 use fogfun_core::admin::{CallEntry, ended};
 use fogfun_core::state::value::CallId;
 
@@ -277,20 +278,27 @@ fn an_alarm_keeps_its_cause_when_the_budget_is_spent() {
 }
 
 #[test]
-fn a_chain_passes_over_the_markers_of_an_ended_object_and_says_if_it_is_cut() {
-    let chain_of = |value: TypedValue| {
-        let step = |second| {
-            let call = caused(&call(second, Some("x"), "x", "", Vec::new()), second, Some(second - 1));
-            changed(&call, |call| call.messages[0].value = value.clone())
-        };
-        let record = caused(&call(1, None, "x", "paid", Vec::new()), 1, None);
-        let data = stored(vec![[record].into_iter().chain((2..40).map(step)).flatten().collect()]);
-        search(&data, None, CallQuery::default()).calls.remove(0)
-    };
-
-    let marker = br#"{"name": "f4240-1f", "role": "marker", "values": []}"#;
-    let last = chain_of(TypedValue::new(ended::TYPENAME, [&marker[..], b"\n"].concat()));
-    assert_eq!((cause_seconds(&last), last.has_more_causes), (vec![1], false));
-    let last = chain_of("again".into());
+fn a_long_chain_says_that_it_is_cut() {
+    let step = |second| caused(&call(second, Some("x"), "x", "again", Vec::new()), second, Some(second - 1));
+    let data = stored(vec![(1..40).flat_map(step).collect()]);
+    let last = search(&data, None, CallQuery::default()).calls.remove(0);
     assert_eq!((last.causes.len(), last.has_more_causes, last.has_unknown_cause), (16, true, false));
+}
+
+#[test]
+fn the_last_method_of_an_ended_object_is_caused_by_its_own_ending() {
+    let object = |second: u64| format!("{{\"name\": \"{:x}-1f\", \"values\": []}}\n", second * 1_000_000);
+    let ending = |second, before: Option<&str>| {
+        let after = format!("{}{}", before.unwrap_or_default(), object(second));
+        let effects =
+            vec![state(ended::STATE, &after, None, before), RecordedEffect::Cancel(END_TOKEN.into())];
+        call(second, None, "x", "end", effects)
+    };
+    let answer = caused(&call(3, Some("bank"), "x", "answer", Vec::new()), 3, None);
+    let last = changed(&caused(&call(4, Some("x"), "x", "", Vec::new()), 4, Some(3)), |call| {
+        call.messages[0].value = TypedValue::new(ended::TYPENAME, object(1).as_bytes());
+    });
+
+    let data = stored(vec![ending(1, None), ending(2, Some(&object(1))), answer, last]);
+    assert_eq!(chains(&search(&data, None, CallQuery::default()))[0], (4, vec![1]));
 }

@@ -202,11 +202,11 @@ fn a_gap_after_the_last_write_leaves_its_expiry_open() {
 }
 
 #[test]
-fn a_switch_in_a_gap_lies_between_the_calls_around_it() {
+fn a_switch_in_a_gap_lies_between_the_last_call_and_the_end_of_the_gap() {
     let before_gap = relay(5, |second| second >= 3);
     let after_gap = [writes(8, Some("false"), &["false"]), writes(9, Some("false"), &["false"])].concat();
     let points = steps([before_gap, gap(6), after_gap].concat(), 10);
-    assert_eq!(points, [(1, false), (3, true), (5, true), (8, false), (9, false)]);
+    assert_eq!(points, [(1, false), (3, true), (5, true), (6, false), (9, false)]);
 }
 
 #[test]

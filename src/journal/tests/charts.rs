@@ -253,16 +253,21 @@ fn levels_around_a_gap(before: Vec<u8>, after: &[Vec<u8>]) -> Vec<Option<f64>> {
 fn beyond_a_gap_a_line_has_the_true_value_or_none() {
     let written = write(1, "level", None, "1");
     let steady = [baseline_at(1, Some(&[("level", "1")])), reading(1)].concat();
-    let one_then = |later: [Option<f64>; 4]| [&[Some(1.0); 5][..], &later].concat();
+    let one_then = |later: [Option<f64>; 5]| [&[Some(1.0); 4][..], &later].concat();
 
     for before in [written, steady] {
         let around = |after: &[Vec<u8>]| levels_around_a_gap(before.clone(), after);
         let two = baseline_at(6, Some(&[("level", "2")]));
-        assert_eq!(around(&[two.clone(), reading(6)]), one_then([Some(2.0); 4]));
-        assert_eq!(around(&[baseline_at(6, Some(&[("set_point", "5")])), reading(6)]), one_then([None; 4]));
-        assert_eq!(around(&[baseline_at(6, None), reading(6)]), one_then([None; 4]));
+        assert_eq!(around(&[two.clone(), reading(6)]), one_then([Some(2.0); 5]));
+        assert_eq!(around(&[baseline_at(6, Some(&[("set_point", "5")])), reading(6)]), one_then([None; 5]));
+        assert_eq!(around(&[baseline_at(6, None), reading(6)]), one_then([None; 5]));
+
+        let second_gap =
+            JournalEntry { runtime_us: 6_000_000, ..JournalEntry::gap(6_000, 7_000, GapCause::Lost) };
+        let after_both = [to_cbor(&second_gap), baseline_at(8, Some(&[("level", "3")])), reading(8)];
+        assert_eq!(around(&after_both), one_then([None, None, Some(3.0), Some(3.0), Some(3.0)]));
 
         let back_to_one = write(8, "level", Some("2"), "1");
-        assert_eq!(around(&[two, reading(6), back_to_one]), one_then([2.0, 2.0, 1.0, 1.0].map(Some)));
+        assert_eq!(around(&[two, reading(6), back_to_one]), one_then([2.0, 2.0, 2.0, 1.0, 1.0].map(Some)));
     }
 }

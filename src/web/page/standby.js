@@ -17,7 +17,7 @@ export default {
 };
 
 function wayToActive(active) {
-    if (!active) return "No board is active. This page changes when one has taken over.";
+    if (!active) return "No board is active. One takes over as soon as most boards run and reach each other.";
     if (active.page) return ["The objects and their messages are on the page of ", boardLink(active), "."];
     return [`The objects and their messages are on the page of ${active.name}. `, h("code", "fogfun status"), " on that board says how to open it."];
 }

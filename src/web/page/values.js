@@ -49,8 +49,8 @@ export const inLocalTime = (value, shorten = cut) =>
 /** The value as it came: JSON with its quotes, or base64 if it is neither text nor a known type. */
 export const inFull = (value) => (value == null ? "nothing" : (value.text ?? value.call ?? `base64: ${value.bytes}`) + (value.is_cut ? " …" : ""));
 
-/** Like `inFull`, but windows and ended objects are described, because their stored form tells a reader nothing. */
-export const readable = (value) => inLocalTime(value, String) ?? inFull(value);
+/** Like `inFull`, but calls, answers, windows and ended objects are described, because their stored form tells a reader little. */
+export const readable = (value) => inLocalTime(value, String) ?? inFull(value?.call ? { ...value, text: null } : value);
 
 function firstOf(items, count) {
     const first = [];

@@ -21,7 +21,7 @@ spec:
   topics: [{topic: 'tools/{id}/returned', format: json, targets: [test/a], valueType: test/returned}]
 ---
 kind: fogfun.http.v1/ingress
-spec: {id: test/http}
+spec: {id: test/http, port: 8090}
 ";
 
 #[derive(Serialize, Deserialize)]

@@ -52,11 +52,9 @@ impl EntryFormatter {
                     "No calls match. The journal of function calls begins at {}.",
                     self.time(history.since_unix_ms, since)
                 ),
-                None => {
-                    "No calls: this board has no journal of function calls. A node deletes it when its disk \
-                     is nearly full."
-                        .to_owned()
-                }
+                None => "No calls: this board has no journal of function calls. It has not run any, or has \
+                     deleted the journal because its disk was nearly full."
+                    .to_owned(),
             });
         }
 

@@ -53,6 +53,7 @@ impl StandbyPage {
         let opened = Entrance::open(address, data);
         let (entrance, sockets) =
             opened.inspect_err(|why| log::warn!("cannot serve the live page: {why}")).ok()?;
+        log::info!("this board's page is at http://{}/", sockets.address);
         Some(Self { entrance, sockets })
     }
 
