@@ -122,7 +122,9 @@ impl Problem {
 
     /// Returns the text without its detail.
     pub fn headline(&self) -> &str {
-        if let Some((headline, _)) = self.text.split_once(": ").filter(|_| self.printed.is_some()) {
+        if self.printed.is_some()
+            && let Some((headline, _)) = self.text.split_once(": ")
+        {
             return headline;
         }
 

@@ -321,8 +321,9 @@ impl Search {
     }
 
     fn needs(&self, outline: &EntryOutline<'_>, encoded: &[u8]) -> bool {
-        let Some((function_type, id)) = outline.address().filter(|_| !outline.is_gap()) else { return true };
+        let Some((function_type, id)) = outline.address() else { return true };
         match &self.id {
+            _ if outline.is_gap() => true,
             _ if !self.asks_for_type(|name| name == function_type) => false,
             // Charts and expiries need each entry of their id.
             Some(wanted) => wanted == id,

@@ -52,7 +52,8 @@ pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
     Err(rejection(reason.into()))
 }
 
-/// Answers a waiting HTTP client with a status from 400 to 499, and **keeps what the method has done**.
+/// Answers a waiting HTTP client with a status from 400 to 499, or 503, and **keeps what the method has
+/// done**.
 ///
 /// An object or an operator that waits gets the reason as a failure. Without a caller, it is dropped like any
 /// value that a method returns.

@@ -134,7 +134,7 @@ fn the_light_goes_off_although_the_node_was_killed() {
     let Some(mut recipe) = Recipe::new("A motion light") else { return };
     recipe.edit("(120)", "(3)");
     // On a busy machine, the first motion may wait longer than 10 s for Python. So only `queued` counts here.
-    recipe.edit("< 10:", "< 600:");
+    recipe.edit("is_older_than(10)", "is_older_than(600)");
     recipe.start(FILTER);
     recipe.send("zigbee2mqtt/hall/motion", r#"{"occupancy": true}"#);
     recipe.expect("home/hall/lit", &["true"]);

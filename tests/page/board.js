@@ -24,7 +24,7 @@ function withRow(call) {
     const { method, message, from, causes = [], changes = [], sent = [], cancelled = [], headline, refused, skipped, unread } = call;
     const words = (value) => (value?.text ?? "nothing").slice(0, 80);
     const link = () => ({ link: { ...from, ...causes[0], text: `${from.type.split("/")[1]}/${from.id}` } });
-    const changed = ({ name, was, now }) => ({ state: name, line: [{ soft: name }, { plain: ` ${words(was)} → ` }, { strong: words(now) }] });
+    const changed = ({ name, was, now }) => ({ state: name, line: [{ soft: name }, { plain: was ? ` ${words(was)} → ` : " " }, { strong: words(now) }] });
     const row = {
         message: [{ plain: method ? `${method}(${words(message)})` : words(message) }],
         sender: [{ plain: "from " }, from.type ? link() : { name: from.topic ?? "outside" }],

@@ -142,8 +142,11 @@ fn change_lines(change: &ChangeEntry, field: Option<&DeclaredField>) -> Vec<Chan
     let line = |Difference { path, was, now }| {
         let name = if path.is_empty() { place(&change.name, &change.subkey, field) } else { path };
         let name = Line::soft(name).and(Line::plain(" "));
-        let was = was.filter(|_| now.is_some()).map(|was| was.and(Line::plain(" → "))).unwrap_or_default();
-        let now = now.map_or_else(|| Line::plain("cleared"), Line::into_strong);
+        let (was, now) = match (was, now) {
+            (_, None) => (Line::default(), Line::plain("cleared")),
+            (None, Some(now)) => (Line::default(), now.into_strong()),
+            (Some(was), Some(now)) => (was.and(Line::plain(" → ")), now.into_strong()),
+        };
         let outcome = name.text() + &now.text();
         ChangeLine { state: change.name.clone(), line: name.and(was).and(now), outcome }
     };

@@ -730,7 +730,7 @@ struct VisitedId {
 impl VisitedId {
     /// If the id has nothing but ended objects, returns the fields of the newest and what it waits for.
     fn into_states(self) -> (Vec<IdState>, Option<String>) {
-        let Some(ended) = self.ended.filter(|_| self.states.len() == 1) else { return (self.states, None) };
+        let (Some(ended), [_]) = (self.ended, &self.states[..]) else { return (self.states, None) };
         let state = |(name, value): (&SmolStr, &TypedValue)| IdState {
             name: name.to_string(),
             value: AdminValue::short(&value.typename, value.bytes()),

@@ -36,7 +36,7 @@ fn a_refusal_commits_for_a_client_and_for_an_asker() -> Result {
     assert_says(&reply, "wrong code, rejected: false");
     assert_eq!(harness.object::<Lock>("a")?.guesses, 2);
 
-    assert_says(&failure(harness.request("/site/lock/a/guess", "503")), "from 400 to 499, not 503");
+    assert_says(&failure(harness.request("/site/lock/a/guess", "500")), "from 400 to 499, or 503, not 500");
     assert_eq!(harness.object::<Lock>("a")?.guesses, 2);
     Ok(())
 }

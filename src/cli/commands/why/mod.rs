@@ -14,6 +14,7 @@ use crate::cli::arguments::Why;
 use crate::cli::display::span;
 use crate::cli::display::terminal::{ColourMode, put, size};
 use crate::cli::node::ask;
+use crate::cli::node::data::addressed_as;
 use crate::cli::{Exit, Failure, print};
 
 pub(crate) fn why(arguments: Why) -> Result<Exit, Failure> {
@@ -105,9 +106,16 @@ fn print_start_note(history: &IdCalls, is_search: bool, since_unix_ms: Option<u6
 
 /// Names the other boards that have calls. The active board does so once its own calls are all listed.
 fn print_other_journals(data: &Path, has_more: bool) {
+    // With `--on`, the command itself asks the other boards.
+    if addressed_as().is_some() {
+        return;
+    }
+
     let Ok(Some(line)) = ask::running(data, &AdminRequest::Status) else { return };
     let Ok(status) = Status::decode(&line) else { return };
-    if let Some(text) = referral::for_journal(&status).filter(|_| status.is_standby() || !has_more) {
+    if (status.is_standby() || !has_more)
+        && let Some(text) = referral::for_journal(&status)
+    {
         print(&text);
     }
 }

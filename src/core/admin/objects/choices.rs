@@ -58,7 +58,7 @@ impl Declarations {
         let shape = &self.classes[function_type]["fields"][field.state.as_str()]["named_type"];
         let list = if shape[0] == "optional" { &shape[1] } else { shape };
         let (_, items) = list[1].as_array()?.split_first()?;
-        items.iter().map(|item| item[1].as_str().filter(|_| item[0] == "named")).collect()
+        items.iter().map(|item| if item[0] == "named" { item[1].as_str() } else { None }).collect()
     }
 
     fn shape(&self, function_type: &str, field: &Field) -> &Value {

@@ -34,8 +34,7 @@ from .._calls.ended import (
 )
 from .._calls.errors import Reject, Skipped
 from .._classes.members import Members
-from .._questions.answers import ANSWER
-from .._questions.asking import CONTINUATION, TIMEOUT
+from .._questions.asking import ANSWER, CONTINUATION, TIMEOUT
 from .._questions.carried import open_tickets
 from .._questions.open_questions import QUESTIONS
 from .._questions.owners import has_open_questions, is_held
