@@ -158,7 +158,7 @@ promise("a field that was None is not overwritten unseen, by Save or by Undo", a
     await sees("Changed. Before: Bob");
     estate.run(["state", "set", "estate/van", "shared", "driver", "Eve"]);
     await button("Undo").click();
-    await sees("the value has changed since you loaded it");
+    await sees("The value has changed since. Undo again to overwrite it");
     assert.equal(await estate.stored("van/shared/driver"), "Eve");
 });
 
