@@ -40,8 +40,9 @@ def start(bed: Bed, fogfun: Path) -> int:
     """Returns the proxy's port."""
     port, own_port = bed.port(), str(bed.port())
     app = block("http.md", "Calling functions over HTTP", "python", 1)
-    webhook = block("http.md", "Check a signed webhook", "python", 1)
-    bed.write("app.py", f"{app.replace('8090', own_port)}{SHOW}\n\nfrom fogfun import Refuse\n{webhook}")
+    diff = block("http.md", "Check a signed webhook", "diff", 1)
+    webhook = "".join(line[1:] for line in diff.splitlines(keepends=True) if line.startswith("+"))
+    bed.write("app.py", f"{app.replace('8090', own_port)}{SHOW}\n\n{webhook}")
     through = [*WITH_PYTHON, f"HOOK_SECRET={SECRET}"]
     node = Node(bed, fogfun, "node", bed.write("module.yaml", MODULE), through=through)
     until("the node serves", node.is_serving)

@@ -78,7 +78,7 @@ async function findsTheSwitch(page, address) {
     await page.getByRole("button", { name: "mode", exact: true }).click();
     await sees(page, "mode ECO → FULL");
     await page.getByRole("button", { name: "is_clean", exact: true }).click();
-    await sees(page, "No change of is_clean is recorded since");
+    await sees(page, "No changes to is_clean have been recorded since");
     await page.getByLabel("Since").fill("2020-01-01T00:00");
     await page.getByRole("searchbox").fill("heating: true");
     await page.getByRole("button", { name: "Search" }).click();
