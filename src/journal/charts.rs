@@ -114,7 +114,7 @@ impl ChartBuilder {
 
     /// Handles a gap in the journal, which may hide a call that has changed or renewed a state.
     pub(super) fn add_gap(&mut self, from_unix_ms: u64, gap: &JournalGap, fields: &[DeclaredField]) {
-        // No call lies between the end of the gap and the next one, so the states had their values since then.
+        // No call lies between the end of the gap and the next call, so the values held since then.
         if let Some(beginning) = &mut self.beginning {
             let idle_ms = beginning.time.unix_ms.saturating_sub(gap.until_unix_ms);
             beginning.time.unix_ms -= idle_ms;
