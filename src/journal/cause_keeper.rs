@@ -25,7 +25,7 @@ impl CauseKeeper {
     }
 
     pub(super) fn note_omitted(&mut self, encoded: &[u8], kept: &mut BlockPacker) {
-        let Some(entry) = decode(encoded) else { return };
+        let Some(entry) = JournalEntry::decode_first(encoded) else { return };
         let JournalEntry { runtime_us, unix_ms, .. } = entry;
         let Some(call) = OmittedCall::from_entry(entry) else { return };
 
@@ -37,7 +37,8 @@ impl CauseKeeper {
     }
 
     pub(super) fn note_rare(&mut self, encoded: &[u8], kept: &mut BlockPacker) {
-        if let Some(JournalEntry { runtime_us, unix_ms, event: JournalEvent::Call(call) }) = decode(encoded)
+        if let Some(JournalEntry { runtime_us, unix_ms, event: JournalEvent::Call(call) }) =
+            JournalEntry::decode_first(encoded)
             && let [message] = &call.messages[..]
             && let Some(cause) = Cause::new(&call.address, message)
         {
@@ -56,8 +57,4 @@ impl CauseKeeper {
             self.awaited.pop_front();
         }
     }
-}
-
-fn decode(encoded: &[u8]) -> Option<JournalEntry> {
-    JournalEntry::decode_each(encoded).next().flatten()
 }

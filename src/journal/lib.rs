@@ -173,7 +173,7 @@ impl Journal {
                 self.0.writer.jobs.push((WriterCommand::Erase, send))
             }
             (AdminRequest::Why { function_type, id, query }, AdminReply::Why(calls))
-                if query.as_ref().is_none_or(|query| query.calls_max != Some(0)) =>
+                if query.as_ref().is_none_or(|query| query.wants_calls()) =>
             {
                 // Each search that runs or waits holds a clone of `searches`.
                 if Arc::strong_count(&self.0.searches) > SEARCHES_MAX {

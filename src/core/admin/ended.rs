@@ -136,7 +136,8 @@ impl Ended {
     /// Says what the object waits for. `time` formats Unix milliseconds.
     pub fn next_step(&self, time: &dyn Fn(u64) -> String) -> String {
         let tell = |value: &TypedValue| {
-            let (typename, bytes) = (value.typename.as_str(), value.bytes());
+            let typename = value.typename.as_str();
+            let bytes = value.bytes();
             let text = windows::text(typename, bytes, time).or_else(|| questions::text(typename, bytes));
             text.or_else(|| {
                 Some(format!("the timer {}", text_of_call(&serde_json::from_slice(bytes).ok()?)?))

@@ -97,6 +97,11 @@ pub struct CallQuery {
 impl CallQuery {
     pub const CALLS_BY_DEFAULT: u32 = 100;
 
+    /// Whether the query asks for recorded calls, so that the journal must be read.
+    pub fn wants_calls(&self) -> bool {
+        self.calls_max != Some(0)
+    }
+
     /// Whether the query filters by time or text.
     pub fn is_search(&self) -> bool {
         self.since_unix_ms.is_some() || self.until_unix_ms.is_some() || self.text.is_some()

@@ -172,7 +172,7 @@ impl FollowerLoop {
         if request == AdminRequest::AcceptDegraded {
             return self.accept_loss(answer);
         }
-        if matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.calls_max != Some(0)) {
+        if matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.wants_calls()) {
             return self.journal.complete(request, AdminReply::Why(Box::default()), None, answer);
         }
         if request.is_of_boards() {

@@ -182,7 +182,7 @@ impl PageState {
     async fn request(&self, request: AdminRequest) -> Result<AdminAnswer, ErrorResponse> {
         // A search ends when its client goes away.
         let is_search =
-            matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.calls_max != Some(0));
+            matches!(&request, AdminRequest::Why { query: Some(query), .. } if query.wants_calls());
         let time_max = if is_search { SEARCH_ANSWER_TIME_MAX } else { ANSWER_TIME_MAX };
         let answer = timeout(time_max, admin::request(&self.inbox, request)).await.flatten();
         let text = "the node does not answer: it is stopping, or its storage hangs";
