@@ -101,6 +101,11 @@ impl EpochTracker {
         self.uncommitted()
     }
 
+    /// Whether an epoch is in flight, or the working one is to be cut without delay.
+    pub(super) fn is_commit_awaited(&self) -> bool {
+        self.is_awaited || self.in_flight.is_some()
+    }
+
     /// Whether the working epoch has changes, and all of them are deferrable.
     pub(super) fn is_deferrable(&self) -> bool {
         !self.is_awaited && self.first_effect.is_some()

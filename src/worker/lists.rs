@@ -4,7 +4,7 @@
 //! ```text
 //! mailbox of `fogfun/all` ─▶ the asker's worker ─▶ the next worker ─▶ … ─▶ the asker's worker ─▶ answer
 //! ```
-//! A worker reads its states in slices, and handles records between them. The scan itself is not stored.
+//! A worker reads its states in slices, and lets records go first. The scan itself is not stored.
 //!
 //! Invariants:
 //! - A question stays in its mailbox until the epoch that has its answer. So a crash starts its scan again.
@@ -37,6 +37,8 @@ pub(super) struct Lists {
     scans: VecDeque<TravellingScan>,
     /// When the next step is due, if there may be one.
     due: Option<Instant>,
+    /// Whether the next slice has already waited for records.
+    has_given_way: bool,
 }
 
 /// The question whose scan is under way.
@@ -51,6 +53,12 @@ struct ServedQuestion {
 impl Lists {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.due
+    }
+}
+
+impl TravellingScan {
+    fn is_between_slices(&self) -> bool {
+        matches!(&self.progress, ScanProgress::Reading { after, .. } if !after.is_empty())
     }
 }
 
@@ -86,6 +94,15 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             return;
         }
 
+        // A record takes several turns of the event loop until its commit, and each turn may have a slice.
+        let is_long = self.lists.scans.front().is_some_and(TravellingScan::is_between_slices);
+        if is_long && !self.lists.has_given_way && self.epochs.is_commit_awaited() {
+            self.lists.has_given_way = true;
+            self.lists.due = Some(now + GIVE_WAY);
+            return;
+        }
+        self.lists.has_given_way = false;
+
         if self.lists.served.is_none()
             && let Some(index) = self.lists.waiting.pop_front()
         {
@@ -95,7 +112,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             self.advance_scan(now, scan);
         }
 
-        let Lists { waiting, served, scans, due } = &mut self.lists;
+        let Lists { waiting, served, scans, due, .. } = &mut self.lists;
         let has_work = !scans.is_empty() || served.is_none() && !waiting.is_empty();
         *due = has_work.then_some(now);
     }
@@ -262,5 +279,7 @@ enum SliceEnd {
 
 /// How long a list waits before it looks again whether a rename, or a pause of the worker, has ended.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a slice waits for a commit. Chosen: a record's way through the node, with a fast disk.
+const GIVE_WAY: Duration = Duration::from_millis(2);
 const TIMED_OUT: &str =
     "a list timed out before its turn: ask for fewer lists, or give them a longer timeout";

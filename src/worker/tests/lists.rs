@@ -308,6 +308,23 @@ fn l3_a_crash_starts_the_scan_again_and_the_continuation_runs_once() {
 }
 
 #[test]
+fn a_long_list_waits_once_for_the_commit_of_a_record_before_each_slice() {
+    let mut bench = club(1);
+    ask(&mut bench, "desk", EVERYTHING);
+    step(&mut bench);
+    assert!(bench.is_timeout_due());
+
+    tell(&mut bench, 0, "cents 5");
+    for _ in 0..2 {
+        bench.pass_time(Duration::ZERO);
+        assert!(!bench.is_timeout_due(), "the record goes first");
+        bench.pass_time(Duration::from_millis(2));
+        assert!(bench.is_timeout_due(), "the list goes on without the commit");
+    }
+    assert_eq!(next_answer(&mut bench).unwrap().total, 100);
+}
+
+#[test]
 fn l4_a_question_that_has_timed_out_gets_no_scan() {
     let mut bench = club(1);
     ask(&mut bench, "desk", EVERYTHING);
@@ -434,7 +451,7 @@ fn the_harness_answers_at_once_and_fails_a_call_with_a_mistake() -> Result {
         ("visits", "==", "1", "no field `visits`"),
         ("cents", "=", "1", "the operator for `cents` is wrong"),
         ("cents", "<", r#""1""#, "does not fit `cents`"),
-        ("cents", "contains", "1", "`contains` needs a text"),
+        ("cents", "contains", "1", "`contains` needs a string"),
         ("note", "<", "null", "only `==` and `!=`"),
         ("id", ">", "5", "does not fit `id`"),
     ] {
