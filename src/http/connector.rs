@@ -56,11 +56,8 @@ impl PostedRecord {
     /// [`keyed_client`](Self::keyed_client).
     pub fn former_client(&self) -> Option<Address> {
         let (key, _) = self.idempotency.as_ref()?;
-        let body = self.value.bytes();
-        if self.reply_to.is_none() || canonical_json(body) == body {
-            return None;
-        }
-        self.client_for(key, body)
+        let present = self.reply_to.as_ref()?;
+        self.client_for(key, self.value.bytes()).filter(|former| former != present)
     }
 
     fn client_for(&self, key: &[u8], body: &[u8]) -> Option<Address> {

@@ -84,7 +84,7 @@ impl Search {
                 .then(|| ExpirySearch::new(found.now_ms)),
             function_types: Vec::from_iter(function_type),
             id,
-            text: query.text.as_deref().map(|text| TextSearch::new(text, &DeclaredFields::default())),
+            text: None,
             query,
             declared_fields: DeclaredFields::default(),
             reached_ms: Arc::default(),
@@ -115,7 +115,6 @@ impl Search {
         if self.query.text.is_some() || self.query.last_change_of.is_some() || self.charts.is_some() {
             let json = read_generated(&data.join(Declarations::FILE_NAME)).unwrap_or_default();
             self.declared_fields = DeclaredFields::new(&Declarations::parse(&json));
-            self.text = self.query.text.as_deref().map(|text| TextSearch::new(text, &self.declared_fields));
         }
         self
     }
@@ -134,6 +133,8 @@ impl Search {
         timeline: &mut SectionIndex,
         is_abandoned: &dyn Fn() -> bool,
     ) -> IdCalls {
+        self.text = self.query.text.as_deref().map(|text| TextSearch::new(text, &self.declared_fields));
+
         let is_active = !in_memory.is_empty();
         if let Some(stored) = files.last().and_then(|file| file.blocks().pop()) {
             in_memory

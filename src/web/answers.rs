@@ -3,7 +3,7 @@
 use fogfun_advice::copies::{ReplicaSummary, computes, copies};
 use fogfun_advice::declared_fields::DeclaredFields;
 use fogfun_advice::processes::servers;
-use fogfun_advice::rows::{CallRow, expiry_line, split_address};
+use fogfun_advice::rows::{CallRow, expiry_line};
 use fogfun_advice::value::{key, shown};
 use fogfun_core::admin::objects::{Choice, Class, Declarations};
 use fogfun_core::admin::{
@@ -11,6 +11,7 @@ use fogfun_core::admin::{
     GapEntry, IdCalls, IdEntry, Series, StateEntry, Status, Steps, TimerEntry,
 };
 use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::value::Address;
 use fogfun_http::server::request::ErrorResponse;
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -327,7 +328,7 @@ fn call(call: &CallEntry, cause: Option<&CallEntry>, fields: &DeclaredFields) ->
 
 /// A message's sender. The internal address of an HTTP client is omitted: it means nothing to the operator.
 fn from(caller: Option<&str>, topic: Option<&str>, is_timer: bool) -> Value {
-    let address = caller.and_then(split_address);
+    let address = caller.and_then(Address::split);
     match (address.filter(|(function_type, _)| *function_type != REPLY_TYPE.as_str()), topic) {
         (Some((function_type, id)), _) if is_timer => {
             json!({ "type": function_type, "id": id, "timer": true })

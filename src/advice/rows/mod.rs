@@ -7,6 +7,7 @@ use fogfun_core::admin::wording::{count, grouped};
 use fogfun_core::admin::{AdminValue, CallEntry, ChangeEntry, ExpiryEntry, SentEntry};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::state::key::CONNECTOR_TYPE;
+use fogfun_core::value::Address;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -92,7 +93,7 @@ fn message(call: &CallEntry) -> Line {
 fn sender(call: &CallEntry, cause: Option<&CallEntry>) -> Line {
     let named = |lead, name: &str| Line::plain(lead).and([Span::Name(name.to_owned())]);
     // The internal address of an HTTP client means nothing to the operator.
-    let caller = call.caller.as_deref().and_then(split_address).filter(|it| it.0 != REPLY_TYPE.as_str());
+    let caller = call.caller.as_deref().and_then(Address::split).filter(|it| it.0 != REPLY_TYPE.as_str());
 
     match (&call.schedule, caller, &call.topic) {
         (Some(schedule), ..) => named("a tick of ", schedule),
@@ -115,12 +116,6 @@ fn sender(call: &CallEntry, cause: Option<&CallEntry>) -> Line {
         (_, None, Some(topic)) => named("from ", topic),
         (_, None, None) => Line::plain("from outside"),
     }
-}
-
-/// Splits an address into its function type and its id.
-pub fn split_address(address: &str) -> Option<(&str, &str)> {
-    let (end, _) = address.match_indices('/').nth(1)?;
-    Some((address.get(..end)?, address.get(end + 1..)?))
 }
 
 /// Leaves out the namespace if it is that of the call.
@@ -178,7 +173,7 @@ fn labelled(value: &AdminValue, field: Option<&DeclaredField>) -> Value {
 
 /// A result at an MQTT egress is shown as its subscribers see it.
 fn sent_line(call: &CallEntry, sent: &SentEntry) -> Line {
-    let is_reply = split_address(&sent.to).is_some_and(|(to, _)| to == REPLY_TYPE.as_str());
+    let is_reply = Address::split(&sent.to).is_some_and(|(to, _)| to == REPLY_TYPE.as_str());
     let receiver = if is_reply { "the client" } else { short_name(call, &sent.to) };
     let value = summarise(&shown(sent.payload.as_ref().unwrap_or(&sent.value)), Style::Message);
     let delay = sent.delay_ms.map(|ms| Line::soft(" in ").and([Span::Delay(ms)]));

@@ -120,6 +120,13 @@ impl Address {
         Ok(Self { id: id.into(), function_type })
     }
 
+    /// Splits `namespace/name/id` into the function type and the id, which may have slashes.
+    #[must_use]
+    pub fn split(text: &str) -> Option<(&str, &str)> {
+        let (end, _) = text.match_indices('/').nth(1)?;
+        Some((text.get(..end)?, text.get(end + 1..)?))
+    }
+
     /// The type of the function that handles messages to this address.
     #[must_use]
     pub fn function_type(&self) -> &TypeName {

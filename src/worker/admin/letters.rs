@@ -19,6 +19,7 @@ use fogfun_core::limits::ID_BYTES_MAX;
 use fogfun_core::state::base::{BaseError, BaseRead, EntryVisitor};
 use fogfun_core::state::key::{Key, KeyKind, group_of, id_prefix, kind_prefix};
 use fogfun_core::state::value::{DeadLetter, decode_dead_letter};
+use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -210,7 +211,11 @@ impl<'a> ParsedLetterFilter<'a> {
             None => {}
             Some((_, Ok(key))) => exact = Some(key),
             Some((address, Err(_))) => {
-                let parts = split_address(address)?;
+                let parts = Address::split(address).ok_or_else(|| {
+                    TaskError::Refused(format!(
+                        "`{address}` is neither a dead letter's key nor an address `namespace/name/id`"
+                    ))
+                })?;
                 function_type = Some(parts.0);
                 id = Some(parts.1);
             }
@@ -292,17 +297,6 @@ fn shown(key: &[u8], [function_type, id]: [&str; 2], dead: DeadLetter) -> DeadLe
         attempts: dead.attempts,
         at_ms: dead.at_ms,
         value: AdminValue::new(&argument.typename, argument.bytes()),
-    }
-}
-
-/// Function type and id of `namespace/name/id`; the id may hold slashes.
-pub(super) fn split_address(text: &str) -> Result<(&str, &str), TaskError> {
-    let mut slashes = text.match_indices('/');
-    match (slashes.next(), slashes.next()) {
-        (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
-        _ => Err(TaskError::Refused(format!(
-            "`{text}` is neither a dead letter's key nor an address `namespace/name/id`"
-        ))),
     }
 }
 

@@ -11,7 +11,6 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::letters::split_address;
 use super::parse_address;
 use crate::task_error::TaskError;
 use crate::{InvocationMonitor, Worker};
@@ -33,7 +32,9 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
     ) -> Result<AdminReply, TaskError> {
         self.check_takes_messages()?;
         if let Some(receiver) = receiver {
-            let (function_type, id) = split_address(receiver)?;
+            let (function_type, id) = Address::split(receiver).ok_or_else(|| {
+                TaskError::Refused(format!("`{receiver}` is not an address `namespace/name/id`"))
+            })?;
             self.check_receiver(topic, payload, &parse_address(function_type, id)?)?;
         }
 
