@@ -1,4 +1,4 @@
-# Runs those steps of .ci/nightly that a hosted runner can do, each in its short form and in a job of its own.
+# Runs those subjects of .ci/nightly that a hosted runner can do, each in its short form and in a job of its own.
 # Most of the others need the files of a release, booted machines, an emulator or Flink.
 # This workflow has not run on GitHub yet.
 name: Weekly
@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - thorough seed
+          - thorough seed s3
           - pythons pydantic without-frames sdks
           - features each-feature compile-errors
           - size pip small crate

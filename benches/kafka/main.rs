@@ -5,7 +5,7 @@
 use std::process::{Command, ExitCode};
 
 fn main() -> std::io::Result<ExitCode> {
-    let run = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/trials/kafka/run");
-    let status = Command::new(run).args(["bench", env!("CARGO_BIN_EXE_fogfun")]).status()?;
+    let run = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/kafka/run");
+    let status = Command::new(run).arg(env!("CARGO_BIN_EXE_fogfun")).status()?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import time
@@ -16,6 +17,12 @@ LOOKUP = "Look something up"
 # The page lets a server close an idle connection or transaction after 15 s.
 IDLE_SECONDS = 17
 MODULE = "kind: fogfun.python.v1/app\nspec: {file: app.py}\n---\nkind: fogfun.mqtt.v1/listener\nspec: {}\n"
+
+
+def use_zone_other_than_utc() -> None:
+    """Shows whether the tables get local time. It lasts, so call it only in a trial's own namespaces."""
+    os.environ["TZ"] = "Asia/Tokyo"
+    time.tzset()
 
 
 def code_for_sqlite() -> str:

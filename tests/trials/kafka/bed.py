@@ -1,14 +1,13 @@
-"""Real Kafka brokers on loopback."""
+"""Real Kafka brokers on loopback. tools.sh fetches them."""
 
 import functools
-import os
 import pathlib
 
 import processes
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-TOOLS = pathlib.Path(os.environ["FOGFUN_KAFKA_TOOLS"])
+TOOLS = pathlib.Path(__file__).resolve().parents[3] / "target/kafka"
 JAVA = ["java", "-XX:+UseSerialGC", "-Djava.net.preferIPv4Stack=true"]
 USER, PASSWORD = "fog", "secret"
 TLS = """

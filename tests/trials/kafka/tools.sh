@@ -21,9 +21,9 @@ pip() { "$tools/python/bin/python" -m pip install --quiet --disable-pip-version-
 
 jars broker -DincludeScope=runtime org.apache.kafka:kafka_2.13:4.3.1 org.slf4j:slf4j-simple:1.7.36
 [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"
-pip confluent-kafka==2.16.2
+pip "$(grep ^confluent-kafka tests/trials/requirements.txt)"
 
-export FOGFUN_KAFKA_TOOLS=$tools PYTHONPATH=$PWD/tests/trials/support PYTHONDONTWRITEBYTECODE=1
+export PYTHONPATH=$PWD/tests/trials/support PYTHONDONTWRITEBYTECODE=1
 
 # Adds Flink and StateFun. Maven has no flink-dist, so that comes with PyFlink's libraries.
 fetch_flink() {

@@ -16,7 +16,8 @@ class Authority:
         self.host = host
         self.file = bed.directory / "authority.pem"
         files = ["-keyout", "authority.key", "-out", self.file]
-        bed.run(*NEW_CERTIFICATE, "-subj", "/CN=authority", *files).check_returncode()
+        usage = ["-addext", "keyUsage=critical,keyCertSign"]
+        bed.run(*NEW_CERTIFICATE, "-subj", "/CN=authority", *files, *usage).check_returncode()
         self.issue()
 
     def issue(self):

@@ -56,6 +56,8 @@ class Bed:
         self.temporary = tempfile.TemporaryDirectory()
         self.directory = pathlib.Path(self.temporary.name)
         self.processes = []
+        # Its callbacks run when the processes have ended.
+        self.cleanup = contextlib.ExitStack()
         # These are below the ports that the kernel hands out, so each stays free during a restart.
         self.ports = random.sample(range(20_000, 30_000), 1_000)
         return self
@@ -63,9 +65,14 @@ class Bed:
     def __exit__(self, failure, *_):
         for process in self.processes:
             kill(process)
-        for log in sorted(self.directory.glob("*.log")) if failure else []:
-            print(f"--- {log.name}", *log.read_text().splitlines()[-25:], sep="\n", file=sys.stderr)
+        self.cleanup.close()
+        if failure:
+            self.print_logs()
         self.temporary.cleanup()
+
+    def print_logs(self):
+        for log in sorted(self.directory.glob("*.log")):
+            print(f"--- {log.name}", *log.read_text().splitlines()[-25:], sep="\n", file=sys.stderr)
 
     def port(self):
         while True:
@@ -82,8 +89,8 @@ class Bed:
             self.processes.append(subprocess.Popen(list(map(str, command)), cwd=self.directory, **streams))
         return self.processes[-1]
 
-    def run(self, *command, seconds=PATIENCE_SECONDS):
-        options = {"capture_output": True, "text": True, "timeout": seconds}
+    def run(self, *command, seconds=PATIENCE_SECONDS, input=None):
+        options = {"capture_output": True, "text": True, "timeout": seconds, "input": input}
         return subprocess.run(list(map(str, command)), cwd=self.directory, check=False, **options)
 
 
@@ -112,6 +119,13 @@ def cpu_seconds_of(pid: int) -> float:
     """Returns the CPU time of all threads of a process."""
     user, system = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+def figure_of(pid: int, file: str, name: str) -> int:
+    """Returns a figure of a process from /proc, such as `RssAnon` in `status`, in bytes."""
+    text = pathlib.Path(f"/proc/{pid}/{file}").read_text()
+    number, unit = re.search(rf"^{name}:\s*(\d+)( kB)?", text, re.MULTILINE).groups()
+    return int(number) * (1024 if unit else 1)
 
 
 class Node:
@@ -185,11 +199,8 @@ class Node:
         )
 
     def figure(self, file, name):
-        """Returns a figure of the process from /proc, such as `RssAnon` in `status`, in bytes."""
         assert self.process.poll() is None, f"{self.name} has ended with {self.process.returncode}"
-        text = pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text()
-        number, unit = re.search(rf"^{name}:\s*(\d+)( kB)?", text, re.MULTILINE).groups()
-        return int(number) * (1024 if unit else 1)
+        return figure_of(self.process.pid, file, name)
 
 
 def cluster_options(bed, program, boards):

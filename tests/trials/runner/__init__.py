@@ -1,0 +1,1 @@
+"""The plugins that let pytest run the trials. pytest.ini loads them."""
