@@ -1,7 +1,7 @@
 //! Compares the cost of three boards with one, and measures five slow boards. `-- three` or `five` runs one
 //! part.
 //!
-//! Boards, network and disks are those of `tests/boards/cuts.rs`, on this machine. The load is that of
+//! Boards, network and disks are those of `tests/system/boards/cuts.rs`, on this machine. The load is that of
 //! `end_to_end`, with QoS 2 both ways. Needs root.
 
 #![allow(

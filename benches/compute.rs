@@ -1,7 +1,7 @@
 //! What `--compute` gains and costs: throughput by the cost of a function, latency, tables, and the gap in
 //! the output when a computing board fails. `-- rates`, `latency`, `tables` or `gaps` runs one part.
 //!
-//! Boards, network and disks are those of `tests/boards/cuts.rs`, on this machine. The load is that of
+//! Boards, network and disks are those of `tests/system/boards/cuts.rs`, on this machine. The load is that of
 //! `end_to_end`, with QoS 1 both ways. Needs root.
 
 #![allow(

@@ -7,6 +7,8 @@
 
 #[path = "tidy/commands.rs"]
 mod commands;
+#[path = "tidy/wording.rs"]
+mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

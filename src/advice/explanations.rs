@@ -50,8 +50,8 @@ explain! {
     alarm_kinds: AlarmKind;
 
     "Make room on the disk":
-    "Free some space on the board that `status` reports. If its database (the base) has reached \
-     `base_bytes`, raise that limit in the board file and restart, or use `fogfun state delete`." {
+    "Free some space on the board that `status` reports. If its database has reached \
+     `base_bytes`, raise that limit in the board profile and restart, or use `fogfun state delete`." {
         Latched =>
             "A write or a sync failed, so the node acknowledges nothing until a retry succeeds. If the disk \
              has room, [check the storage](#check-the-storage).";
@@ -109,10 +109,10 @@ explain! {
             "Storage has [lost data](faults.md), and the text says which. If commits were lost, any id may \
              be missing changes, and records may repeat. If only the manifest was lost, the state is intact.";
         BaseDamaged =>
-            "Entries in the database are corrupt or missing. See [the repair](#repair-a-damaged-base).";
+            "Entries in the database are corrupt or missing. See [the repair](#repair-a-damaged-database).";
         KeyGroupsStopped =>
             "The ids, ingresses and egresses that are stored in [damaged key \
-             groups](faults.md#a-damaged-base) are blocked until the repair.";
+             groups](faults.md#a-damaged-database) are blocked until the repair.";
         StateDoubtful =>
             "Functions may have read wrong state since the time that the alarm gives. No repair undoes the \
              effects.";
@@ -591,7 +591,7 @@ explain! {
         Reused => "At least ten records in a row had [a known message id with another \
             payload](mqtt.md#a-reused-message-id), as after a restart of the device's counter.";
         ReusedQuiet => "The record had a known message id with another payload, and is probably a repeat. \
-            The dead letter is [quiet](#quiet-dead-letters).";
+            The dead letter [raises no alarm](#dead-letters-without-an-alarm).";
         TooLong => "The payload, the function instance's id or the message id is longer than allowed.";
         TooLarge =>
             "The record exceeds `packetBytesMax`, or 8 MiB from Kafka. Its payload is not kept.";
@@ -607,9 +607,9 @@ explain! {
         NotPublishable => "A function sent an egress a value that the egress cannot publish or send as a \
             request.";
         Skipped => "A method has [skipped this record](python.md#inputs), and no other has taken it. The \
-            dead letter is [quiet](#quiet-dead-letters).";
+            dead letter [raises no alarm](#dead-letters-without-an-alarm).";
         EndedTimer => "An [ended object](objects.md#how-an-object-ends) has set a timer for itself, such as a \
-            watchdog. The dead letter is [quiet](#quiet-dead-letters).";
+            watchdog. The dead letter [raises no alarm](#dead-letters-without-an-alarm).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version stored the dead letter without a kind.";
     }

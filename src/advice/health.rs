@@ -81,9 +81,8 @@ pub struct Problem {
     /// The end of `text`, if it only names a line of code or an endpoint.
     #[serde(skip)]
     pub detail: Option<String>,
-    /// The lines of an error, such as a traceback, which `text` has only in one line behind a colon.
     #[serde(skip)]
-    pub printed: Option<String>,
+    pub printed: Option<PrintedError>,
     /// What to do, in whole sentences.
     pub advice: &'static str,
     /// When the problem began, in Unix milliseconds, if that is known.
@@ -97,6 +96,14 @@ pub struct Problem {
     /// name.
     #[serde(skip)]
     pub connector: Option<String>,
+}
+
+/// An error with several lines, such as a traceback, which a problem's `text` has in one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrintedError {
+    /// The problem's text without the error.
+    pub headline: &'static str,
+    pub lines: String,
 }
 
 impl Problem {
@@ -122,10 +129,8 @@ impl Problem {
 
     /// Returns the text without its detail.
     pub fn headline(&self) -> &str {
-        if self.printed.is_some()
-            && let Some((headline, _)) = self.text.split_once(": ")
-        {
-            return headline;
+        if let Some(printed) = &self.printed {
+            return printed.headline;
         }
 
         let headline = self.detail.as_ref().and_then(|detail| self.text.strip_suffix(detail));
@@ -529,7 +534,7 @@ fn describe_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &UnixT
     if group.full == Some(FullGroup::Filling) {
         problem.detail = None;
         problem.text.push_str(
-            " (dead letters fill half of their share of storage; `base_bytes` in the board file raises it)",
+            " (dead letters fill half of their share of storage; `base_bytes` in the board profile raises it)",
         );
     }
     problem

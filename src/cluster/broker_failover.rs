@@ -16,7 +16,7 @@
 //!   pass leadership back and forth.
 //!
 //! Left to other modules: probing a broker, gossip, and the transfer itself.
-//! docs/internals/protocols/replica.md has the failure scenarios.
+//! docs/internals/protocols/replication.md has the failure scenarios.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};

@@ -19,8 +19,8 @@
 //! - An outage shorter than [`OUTAGE_MIN`] is no obstacle.
 //!
 //! Left to other modules: the probes, gossip, the transfer, and the handover of a leader that lacks only its
-//! brokers ([`broker_failover`](super::broker_failover)). docs/internals/protocols/replica.md has the failure
-//! scenarios.
+//! brokers ([`broker_failover`](super::broker_failover)). docs/internals/protocols/replication.md has the
+//! failure scenarios.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};

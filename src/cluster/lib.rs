@@ -15,7 +15,7 @@
 //!
 //! A single board uses none of this. This crate does no I/O, has no threads, and does not interpret the
 //! application's entries. Assertions carry the names of the Raft paper's invariants.
-//! docs/internals/protocols/replica.md describes the protocol.
+//! docs/internals/protocols/replication.md describes the protocol.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

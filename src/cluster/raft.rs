@@ -23,8 +23,8 @@
 //! sync.
 //!
 //! Left to other modules: the meaning of entries, folds (log compaction), copying a base (Raft's snapshot
-//! transfer), and choosing the members. docs/internals/protocols/replica.md describes the protocol and the
-//! schedules that would break it.
+//! transfer), and choosing the members. docs/internals/protocols/replication.md describes the protocol and
+//! the schedules that would break it.
 
 mod election;
 mod follower;

@@ -458,7 +458,7 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
             {
                 let half = map_bytes / 2;
                 log::warn!(
-                    "{}: no address space for a base of {map_bytes} bytes; mapping the database with {half}",
+                    "{}: no address space for a database of {map_bytes} bytes; mapping it with {half}",
                     path.display()
                 );
                 environment(path, half, flags)
@@ -682,7 +682,7 @@ fn damaged(key: &[u8]) -> BaseError {
 }
 
 fn full() -> BaseError {
-    let text = "the limit `base_bytes` is reached. Raise it in the board file and restart the node, or \
+    let text = "the limit `base_bytes` is reached. Raise it in the board profile and restart the node, or \
                 delete state: `fogfun state delete`";
     let limit = if usize::BITS <= 32 { ". A 32-bit system maps about 1 GiB at most" } else { "" };
     BaseError::Full { text: format!("{text}{limit}"), is_disk_full: false }

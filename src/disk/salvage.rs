@@ -52,7 +52,7 @@ pub enum SalvageError {
     #[error("the storage returns different data on each read: copy the data directory to another disk first")]
     Unsteady,
     #[error(
-        "a fogfun with another word size (32 or 64 bits) wrote the base: create a snapshot with that \
+        "a fogfun with another word size (32 or 64 bits) wrote the database: create a snapshot with that \
          fogfun, and restore it with this fogfun"
     )]
     OtherWordSize,

@@ -122,7 +122,7 @@ pub fn read(
     errors: &mut ErrorCollector,
 ) -> Vec<Yaml> {
     if text.len() > MODULE_BYTES_MAX {
-        let message = format!("the file has {} bytes; the limit is {MODULE_BYTES_MAX}", text.len());
+        let message = format!("the file is {} bytes long; the limit is {MODULE_BYTES_MAX}", text.len());
         errors.add(Span::NOWHERE, message, None);
         return Vec::new();
     }

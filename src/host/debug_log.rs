@@ -38,7 +38,7 @@ pub(crate) fn on_commit(timeline: &CommitTimeline) {
     let waits = [
         (for_previous, "for the previous commit"),
         (for_cut, before_cut),
-        (for_store, "for a fold or another write"),
+        (for_store, "for a compaction or another write"),
         (for_sync, "until it was durable"),
     ];
     let waits = waits.iter().filter(|(wait, _)| wait.as_millis() > 0);
@@ -73,19 +73,19 @@ pub(crate) fn on_worker_note(WorkerIndex(worker): WorkerIndex, note: &WorkerNote
         ),
         WorkerNote::FoldWanted(memory) => FOLD_WANTED.write(
             Duration::MIN,
-            format_args!("memory: worker {worker} asks for a fold at {}", memory_text(*memory)),
+            format_args!("memory: worker {worker} asks for a compaction at {}", memory_text(*memory)),
         ),
         WorkerNote::IntakeClosed { why, memory } => CLOSED.write(
             Duration::MIN,
             format_args!(
-                "intake: worker {worker} stops accepting records, because {}. It uses {}",
+                "input: worker {worker} stops accepting records, because {}. It uses {}",
                 closure_text(why),
                 memory_text(*memory)
             ),
         ),
         WorkerNote::IntakeOpened { closed_for } => OPENED.write(
             *closed_for,
-            format_args!("intake: worker {worker} accepts records again after {} ms", closed_for.as_millis()),
+            format_args!("input: worker {worker} accepts records again after {} ms", closed_for.as_millis()),
         ),
     }
 }
@@ -166,7 +166,7 @@ impl StoreTimer {
         LINE.write(
             total,
             format_args!(
-                "fold: the log was compacted into the base in {} ms, of which its steps took {} ms",
+                "compaction: the log went into the database in {} ms, of which its steps took {} ms",
                 total.as_millis(),
                 busy.as_millis()
             ),

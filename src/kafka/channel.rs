@@ -269,7 +269,7 @@ impl BrokerChannel {
         if length > sockets.answer_bytes_max {
             if !matches!(asked.request, Request::Partitions(PartitionRequestKind::Fetch { .. }, _)) {
                 return Err(format!(
-                    "the broker's answer has {length} bytes, more than the node has memory for"
+                    "the broker's answer is {length} bytes long, more than the node has memory for"
                 ));
             }
             return Ok(self.close(sockets).map(|request| (request, code::MESSAGE_TOO_LARGE, None)));

@@ -145,7 +145,7 @@ impl BoardProfile {
         let source = Arc::new(SourceFile::new(file, text));
         let mut errors = ErrorCollector::new(Arc::clone(&source));
         if text.len() > BOARD_BYTES_MAX {
-            let message = format!("the file has {} bytes; the limit is {BOARD_BYTES_MAX}", text.len());
+            let message = format!("the file is {} bytes long; the limit is {BOARD_BYTES_MAX}", text.len());
             errors.add(Span::NOWHERE, message, None);
             return errors.finish(Self::default());
         }
@@ -167,7 +167,7 @@ impl BoardProfile {
                 let name: &str = key.get_ref();
                 let Some(field) = FIELDS.iter().find(|field| field.name == name) else {
                     let help = suggest::help(name, FIELDS.iter().map(|field| field.name));
-                    errors.add(key_place, format!("unknown key `{name}` in a board file"), help);
+                    errors.add(key_place, format!("unknown key `{name}` in a board profile"), help);
                     continue;
                 };
 
@@ -417,7 +417,7 @@ mod tests {
         for (text, error) in [
             (
                 "worker = 1\n",
-                "b.toml:1:1: unknown key `worker` in a board file\n  1 | worker = 1\n    | ^^^^^^\n  help: did you mean `workers`?",
+                "b.toml:1:1: unknown key `worker` in a board profile\n  1 | worker = 1\n    | ^^^^^^\n  help: did you mean `workers`?",
             ),
             (
                 "# x\nworkers = 65\nattempts_max = \"5\"\n",

@@ -402,7 +402,7 @@ fn check_keep_alive(keep_alive: Duration, place: Span, board: &BoardProfile, err
             "a keep-alive of {keep_alive:?} is less than twice the longest invocation ({:?})",
             board.invocation_max()
         );
-        let help = format!("use at least {least:?}, or lower `invocation_max_ms` in the board file");
+        let help = format!("use at least {least:?}, or lower `invocation_max_ms` in the board profile");
         errors.add(place, message, help);
     }
 }

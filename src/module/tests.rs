@@ -250,7 +250,10 @@ spec:
 #[test]
 fn what_is_too_large_or_too_deep_is_refused() {
     let large = format!("# {}", "x".repeat(MODULE_BYTES_MAX));
-    assert_eq!(parse(&large).unwrap_err(), "module.yaml: the file has 1048578 bytes; the limit is 1048576");
+    assert_eq!(
+        parse(&large).unwrap_err(),
+        "module.yaml: the file is 1048578 bytes long; the limit is 1048576"
+    );
     let deep = format!("{}{}", "[".repeat(MODULE_DEPTH_MAX + 1), "]".repeat(MODULE_DEPTH_MAX + 1));
     assert!(parse(&deep).unwrap_err().starts_with("module.yaml:1:33: nested more than 32 levels deep"));
     // At this depth the scanner's own limit applies first.
@@ -298,7 +301,7 @@ fn a_board_fills_in_what_the_file_leaves_open() {
     let short = session("  keepAlive: 11 s\n").with_board(&board).unwrap_err();
     assert_eq!(
         short.to_string(),
-        "module.yaml:5:14: a keep-alive of 11s is less than twice the longest invocation (6s)\n  5 |   keepAlive: 11 s\n    |              ^^^^\n  help: use at least 12s, or lower `invocation_max_ms` in the board file"
+        "module.yaml:5:14: a keep-alive of 11s is less than twice the longest invocation (6s)\n  5 |   keepAlive: 11 s\n    |              ^^^^\n  help: use at least 12s, or lower `invocation_max_ms` in the board profile"
     );
     let large = parse(
         "kind: fogfun.mqtt.v1/ingress\nspec:\n  id: a/b\n  address: mqtts://b\n  receiveMaximum: 65535\n  packetBytesMax: 300000\n  topics: [{topic: 't/{id}', format: number}]\n",

@@ -524,7 +524,7 @@ impl MethodDispatcher {
         }
         let index = index.ok_or_else(|| {
             FunctionError::terminal(format!(
-                "no method of {} takes this message. Publish it to a method's topic, or mark a method with \
+                "no method of {} handles this message. Publish it to a method's topic, or mark a method with \
                  `#[on_message]` and retry the dead letter",
                 self.served.class.title
             ))

@@ -344,7 +344,9 @@ impl LogScanner {
             let position = self.position.entry;
             self.hole = Some((
                 position + 1,
-                format!("the log ends at entry {found}, the base says that entry {position} had been synced"),
+                format!(
+                    "the log ends at entry {found}, the database says that entry {position} had been synced"
+                ),
             ));
             self.is_hole_damage = true;
         }

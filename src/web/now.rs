@@ -190,7 +190,7 @@ fn need(problem: &Problem, data: &Path) -> Value {
     shown["text"] = with_data_in(&problem.text, data).into();
     shown["headline"] = with_data_in(&problem.headline(), data).into();
     shown["detail"] = problem.detail.as_ref().map(|detail| with_data_in(detail, data)).into();
-    shown["printed"] = json!(problem.printed);
+    shown["printed"] = json!(problem.printed.as_ref().map(|printed| &printed.lines));
     shown["command"] = problem.command.as_ref().map(|command| with_data(command, data)).into();
     shown["advice"] = with_data_in(&problem.advice, data).into();
     shown

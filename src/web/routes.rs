@@ -247,7 +247,7 @@ impl StateChange {
             None => ExpectedValue::Any,
             Some(Value::Null) => ExpectedValue::None,
             Some(Value::String(text)) => ExpectedValue::Value(text.clone()),
-            Some(_) => return Err(bad("`was` must be a text, or null for `None`".to_owned())),
+            Some(_) => return Err(bad("`was` must be a string, or null for `None`".to_owned())),
         };
         Ok(Self { text: text("text"), typename: text("type"), was })
     }
@@ -274,7 +274,7 @@ fn call(body: &[u8]) -> Result<OperatorCall, ErrorResponse> {
     let arguments = body.get_mut("arguments").map_or_else(|| Value::Object(Map::new()), Value::take);
     let (Some(name), Ok(arguments)) = (body["method"].as_str(), serde_json::from_value(arguments)) else {
         let example = r#"{"method": "refill", "arguments": {"litres": "5"}}"#;
-        return Err(bad(format!("the body needs a method, and each argument as a text: {example}")));
+        return Err(bad(format!("the body needs a method, and each argument as a string: {example}")));
     };
     Ok(OperatorCall { name: name.to_owned(), arguments, may_create: body["may_create"] == true })
 }

@@ -100,7 +100,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
                 self.park(index);
             }
             InvocationOutcome::TooLarge(size) => {
-                self.wait_for_limit(now, index, format!("its next message has {size}"))
+                self.wait_for_limit(now, index, format!("its next message is {size}"))
             }
             InvocationOutcome::NothingWaits => {
                 self.instances.set_status(index, SchedulingState::Idle);

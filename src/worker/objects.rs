@@ -200,7 +200,7 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
             .limits
             .sizes
             .check_argument(call.len())
-            .map_err(|size| TaskError::Refused(format!("the request has {size}")))?;
+            .map_err(|size| TaskError::Refused(format!("the request is {size}")))?;
         let group = address.key_group();
         self.storage.base().check(group)?;
 

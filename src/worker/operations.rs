@@ -216,7 +216,7 @@ impl PendingOperation {
         let mut result = OperationResult { operation, request, outcome };
         let mut argument = TypedValue::of(&result);
         if let Err(size) = sizes.check_value(argument.typename.len() + argument.bytes().len()) {
-            result.outcome = OperationOutcome::Failure(format!("its result has {size}"));
+            result.outcome = OperationOutcome::Failure(format!("its result is {size}"));
             argument = TypedValue::of(&result);
         }
         Message { target: address.clone(), caller: Some(address), argument, headers: None }

@@ -4,8 +4,11 @@
 //! one timeout, at most 30 s, so that the other addresses catch up before its next attempt.
 //!
 //! An *offender* is an address whose last message hung the program, or any address of a function that has
-//! hung on two messages without answering one in between. Offenders call one at a time. After each further
-//! hang they pause for two timeouts, then for four. The first answer to an offender ends the pause.
+//! hung on two messages without answering one in between. Offenders call one at a time, with one message.
+//! After each further hang they pause for two timeouts, then for four, multiplied by the number of workers.
+//! So other calls keep about four fifths of the program's time. The first answer to an offender, or a restart
+//! of the node, ends the pause.
+
 //!
 //! These waits start when the program serves again. Otherwise a slow restart of the program would use them
 //! up.

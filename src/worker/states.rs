@@ -273,7 +273,7 @@ impl SizeCheck<'_> {
     #[inline]
     fn value(&mut self, name: &str, value: &StateValue) -> Result<(), BaseError> {
         let Err(size) = self.sizes.check_value(value.value.len()) else { return Ok(()) };
-        let text = self.too_large.insert(format!("state `{name}` has {size}"));
+        let text = self.too_large.insert(format!("state `{name}` is {size}"));
         Err(BaseError::Failed(text.clone()))
     }
 

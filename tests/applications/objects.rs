@@ -1,6 +1,7 @@
 //! Objects for the tests that run them on a node. The variable `OBJECTS` chooses the application.
 //!
-//! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
+//! The counter is for benches/python/objects.py. Most others have a counterpart in
+//! tests/system/functions/classes.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ fn main() -> std::process::ExitCode {
         Ok("till") => App::new("shop").port(port()).with::<Till>(),
         Ok("club") => App::new("club").port(port()).with::<Member>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
+        Ok("relay") => App::new("bench").with::<Relay>().with::<RelayedCounter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         Ok("none") => return fogfun::run(Module::new()),
         _ => App::new("city").with::<Meter>(),
@@ -390,6 +392,35 @@ impl Counter {
 
     #[on("in/{id}")]
     fn reading(&mut self, cx: &mut Cx<Self>, celsius: f64) {
+        self.count += 1;
+        self.sum += celsius;
+        cx.publish(Self::OUT, self.count);
+    }
+}
+
+/// Passes each reading on to a second object, which does the work of `Counter`.
+#[derive(Default, State)]
+struct Relay {}
+
+#[function("bench/relay")]
+impl Relay {
+    #[on("in/{id}")]
+    fn reading(&self, cx: &mut Cx<Self>, celsius: f64) {
+        cx.send(RelayedCounter::of(cx.id()).add(celsius));
+    }
+}
+
+#[derive(Default, State)]
+struct RelayedCounter {
+    count: i64,
+    sum: f64,
+}
+
+#[function("bench/counter")]
+impl RelayedCounter {
+    const OUT: Output<i64> = Output::new("out/{id}");
+
+    fn add(&mut self, cx: &mut Cx<Self>, celsius: f64) {
         self.count += 1;
         self.sum += celsius;
         cx.publish(Self::OUT, self.count);

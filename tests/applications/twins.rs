@@ -1,4 +1,4 @@
-//! The objects of tests/functions/classes/twins.py, for the tests that compare the two languages.
+//! The objects of tests/system/functions/classes/twins.py, for the tests that compare the two languages.
 
 use fogfun::jiff::Timestamp;
 use fogfun::jiff::civil::Date;

@@ -258,7 +258,7 @@ const WRITES_ROWS: &str = r#"
 fn back_leads_past_versions_whose_output_function_fails() {
     let script = r#"sed -i 's/print(batch/print(typo/' app.py
         deploy 4
-        said 'The output `home/write` fails in a new way: NameError'
+        said 'The output `home/write` is failing with a new error: NameError'
         echo '# A fix that misses.' >>app.py
         deploy 4
         rm /run/database/rows

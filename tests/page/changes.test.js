@@ -78,7 +78,7 @@ promise("a misspelt key is refused in a correction and in an import", async ({ p
     assert.equal(await estate.stored("van/limited/limits"), before);
 });
 
-promise("a text is set to None, and each step is undone", async ({ page, open, sees, button }) => {
+promise("a string is set to None, and each step is undone", async ({ page, open, sees, button }) => {
     await createVan("driven");
     await open("ids/estate/van/driven");
     await button("Edit driver").click();

@@ -4,7 +4,7 @@ It needs a `python3` with StateFun's SDK. With the binary and the sources of the
 
     PYTHONPATH=tests/trials/support:SOURCES/src/python python3 tests/released/make_carried.py FOGFUN ARCHIVE
 
-`tests/operation/released/carried.rs` says what is in it.
+`tests/system/operation/released/carried.rs` says what is in it.
 """
 
 import shutil

@@ -5,7 +5,8 @@
 
 BINARIES is a directory with the release's `fogfun`, and its examples `fridge` and `released_shelf`. The
 script needs Mosquitto with its clients, and a `python3` with StateFun's SDK. It prints the `Idempotency-Key`
-of each waiting request, which the tests in `tests/operation/released` need. They say what is in each sample.
+of each waiting request, which the tests in `tests/system/operation/released` need. They say what is in each
+sample.
 
 Use a machine whose clock is not synchronised. Otherwise a sample's age counts as downtime, and its message
 ids expire after 30 days.

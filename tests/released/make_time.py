@@ -4,7 +4,7 @@ It needs Debian's libfaketime and qemu-user, and a `python3` with StateFun's SDK
 
     PYTHONPATH=tests/trials/support:SOURCES/src/python python3 tests/released/make_time.py FOGFUN ARCHIVE
 
-`tests/operation/released/time.rs` says what is in it.
+`tests/system/operation/released/time.rs` says what is in it.
 """
 
 import os

@@ -55,13 +55,13 @@ pub(super) fn check_backlogs(node: &HostStatus, worker: &WorkerStatus) -> Option
         "To keep the results, bring their receiver back, or make room on the disk. You lose them if you drop \
          them."
     } else if egress.has_expiry {
-        "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
+        "To keep the results, bring their receiver back, or raise `base_bytes` in the board profile. You lose \
          results if you drop them, or lower the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."
     } else if egress.is_on_demand || egress.peer.is_none() {
-        "To keep the results, bring their receiver back, or raise `base_bytes` in the board file. You lose \
+        "To keep the results, bring their receiver back, or raise `base_bytes` in the board profile. You lose \
          results if you drop them, or set the egress's `giveUpAfter` (`give_up_after` in Python and Rust)."
     } else {
-        "To keep the results, bring the broker back, or raise `base_bytes` in the board file. You lose them \
+        "To keep the results, bring the broker back, or raise `base_bytes` in the board profile. You lose them \
          if you drop them."
     };
     Some(

@@ -116,7 +116,7 @@ fn describe_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platfor
         FaultKind::BaseFull => (
             AlarmKind::BaseFull,
             format!("The state has reached its size limit on {name}"),
-            "Raise `base_bytes` in its board file and restart it. It then catches up automatically.",
+            "Raise `base_bytes` in its board profile and restart it. It then catches up automatically.",
             None,
         ),
         FaultKind::DiskHangs => (

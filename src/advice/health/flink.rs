@@ -101,7 +101,8 @@ fn check_silence(status: &Status, flink: &FlinkStatus, clock: &UnixTimeConverter
 const START_MS: u64 = 90_000;
 const AFTER_DISCARD: &str = "Unless the job is starting already, run `start.sh --from CHECKPOINT` with its last \
     checkpoint before the wrong start. `start.sh --from` alone lists the checkpoints.";
-const BEHIND: &str = "Messages wait in Kafka. If this lasts, look for a slow function, or add TaskManagers.";
+const BEHIND: &str =
+    "Messages wait in Kafka. If this persists, look for a slow function, or add TaskManagers.";
 
 #[cfg(test)]
 mod tests {

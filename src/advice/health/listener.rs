@@ -99,7 +99,7 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
              2."
         }
         AlarmKind::ListenerFull => "Raise `connectionsMax`, and the limit of open files.",
-        AlarmKind::ListenerMemory => "Raise `memory_bytes` in the board file, or lower `sessionExpiry`.",
+        AlarmKind::ListenerMemory => "Raise `memory_bytes` in the board profile, or lower `sessionExpiry`.",
         AlarmKind::ListenerUnread => {
             "Check the storage with `fogfun doctor`. The node retries automatically."
         }
@@ -117,7 +117,7 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
         }
         AlarmKind::ClientIdShared => "Give each device a unique client id.",
         AlarmKind::RetainedFull => {
-            "Clear retained topics that are not needed. Or make room on the disk, or raise `base_bytes` in the board file."
+            "Clear retained topics that are not needed. Or make room on the disk, or raise `base_bytes` in the board profile."
         }
         _ => return None,
     };

@@ -23,11 +23,14 @@ pub(super) fn check_programs(node: &HostStatus, stalls: &[StalledProgram<'_>]) -
 
 /// Returns a problem while `fogfun dev` runs other code than the developer has saved.
 pub(super) fn check_reload(node: &HostStatus) -> Option<Problem> {
-    let error = node.reload_error.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
-    let what = "Your last edit was not loaded, so the previous code still runs".to_owned();
+    let lines = node.reload_error.clone()?;
+    let headline = "Your last edit was not loaded, so the previous code still runs";
+    let error = lines.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = followed_by(headline.to_owned(), &short_with_remedy(&error));
+
     let advice = "Fix the error and save again. The terminal of `fogfun dev` shows all of it.";
-    let problem = Problem::new(AlarmKind::NotReloaded, followed_by(what, &short_with_remedy(&error)), advice);
-    Some(Problem { printed: node.reload_error.clone().filter(|error| error.contains('\n')), ..problem })
+    let printed = lines.contains('\n').then_some(super::PrintedError { headline, lines });
+    Some(Problem { printed, ..Problem::new(AlarmKind::NotReloaded, text, advice) })
 }
 
 /// Returns one problem per distinct error of the `fogfun replica` processes, however many of them have it.
@@ -134,7 +137,7 @@ impl ProgramFault {
             }
             Self::Silent if serves_classes(name) => {
                 let text = format!("`{name}` is still importing the application");
-                let advice = "Its messages wait, and nothing is lost. Large libraries take a while. If this lasts, look for a loop or a blocking call outside your classes.";
+                let advice = "Its messages wait, and nothing is lost. Large libraries take a while. If this persists, look for a loop or a blocking call outside your classes.";
                 Problem::new(AlarmKind::ProgramSilent, text, advice)
             }
             Self::Silent => {

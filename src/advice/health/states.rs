@@ -60,7 +60,7 @@ fn describe_rename(
             return Problem::new(
                 kind,
                 text,
-                "Messages wait until it answers. If this lasts, see the node's log.",
+                "Messages wait until it answers. If this persists, check the node's log.",
             );
         }
         NameCheck::Failed => {

@@ -145,7 +145,7 @@ pub(crate) struct StateDelete {
     /// function type, namespace/name
     #[argh(positional)]
     pub(crate) function_type: String,
-    /// the id, and optionally the name of a state; with --all-ids only the name, or nothing for all states
+    /// the id and a state's name, or just the name with --all-ids; without a name, all states are deleted
     #[argh(positional)]
     pub(crate) names: Vec<String>,
     /// for all ids of the function type

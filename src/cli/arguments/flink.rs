@@ -8,7 +8,7 @@ use argh::FromArgs;
 #[derive(FromArgs)]
 #[argh(subcommand, name = "serve", example = "{command_name} module.yaml --listen 0.0.0.0:8000")]
 pub(crate) struct Serve {
-    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    /// the module file (default: the one built into your application, else module.yaml or app.py)
     #[argh(positional)]
     pub(crate) module: Option<PathBuf>,
     /// PORT (localhost only) or ADDRESS:PORT; there is no login (default: 8000)
@@ -48,8 +48,8 @@ pub(crate) struct FlinkFiles {
     /// the directory for the files
     #[argh(positional)]
     pub(crate) directory: PathBuf,
-    /// the module file (default: the running node's, else the one built into this program, else module.yaml
-    /// or app.py)
+    /// the module file (default: the running node's, else the one built into your application, else
+    /// module.yaml or app.py)
     #[argh(positional)]
     pub(crate) module: Option<PathBuf>,
     /// prepare another attempt to move to Flink, which needs a new `name` in module.yaml, and list the

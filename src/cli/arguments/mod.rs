@@ -91,7 +91,7 @@ pub(super) struct New {
             you to choose --dry-run or --live. Without a terminal it runs as with --live."
 )]
 pub(super) struct Dev {
-    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    /// the module file (default: the one built into your application, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
     /// the data directory (default: ./data)
@@ -119,7 +119,7 @@ pub(super) struct Dev {
     example = "{command_name} module.yaml --data /var/lib/fogfun --board rpi3bplus"
 )]
 pub(super) struct Run {
-    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    /// the module file (default: the one built into your application, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
     /// the data directory (default: ./data)
@@ -186,11 +186,11 @@ pub(super) struct Run {
     pub(super) for_dry_run: bool,
 }
 
-/// Run the application's programs for a node that has --replicas. Stores nothing.
+/// Serve the application's functions to a node that was started with --replicas. Stores nothing.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "replica", example = "{command_name} --listen 0.0.0.0:8000 --secret replica.key")]
 pub(super) struct Replica {
-    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    /// the module file (default: the one built into your application, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
     /// PORT (localhost only) or ADDRESS:PORT (default: 8000)
@@ -251,7 +251,7 @@ pub(super) struct Check {
     /// AFTER..UNTIL
     #[argh(option, from_str_fn(span))]
     pub(super) ticks: Option<std::ops::Range<u64>>,
-    /// the module file (default: the one built into this program, else module.yaml or app.py)
+    /// the module file (default: the one built into your application, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
     /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
@@ -540,8 +540,8 @@ pub(super) struct Timers {
     example = "{command_name} module.yaml --data /var/lib/fogfun --board rpi3bplus"
 )]
 pub(super) struct Doctor {
-    /// the module file (default: the one built into this program, else the running node's, else module.yaml
-    /// or app.py)
+    /// the module file (default: the one built into your application, else the running node's, else
+    /// module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
     /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
@@ -551,7 +551,7 @@ pub(super) struct Doctor {
     /// print JSON
     #[argh(switch)]
     pub(super) json: bool,
-    /// accept that storage lost data, rebuild a damaged database (the base), and list what is lost; clears
+    /// accept that storage lost data, rebuild a damaged database, and list what is lost; clears
     /// the status `degraded`
     #[argh(switch)]
     pub(super) accept: bool,

@@ -233,9 +233,9 @@ pub(crate) enum AcceptError {
     LogOfMemberLost(PathBuf),
     #[error("the log is damaged; {}", advice_for_member(.0))]
     LogOfMemberDamaged(PathBuf),
-    #[error("the base is damaged; {}", advice_for_member(.0))]
+    #[error("the database is damaged; {}", advice_for_member(.0))]
     BaseOfMemberDamaged(PathBuf),
-    #[error("{data}: cannot rebuild the base (the database), which needs room for a second copy: {source}")]
+    #[error("{data}: cannot rebuild the database, which needs room for a second copy: {source}")]
     Rebuild { data: PathBuf, source: SalvageError },
     #[error("{data}: {source}")]
     Storage { data: PathBuf, source: Box<dyn Error> },

@@ -22,7 +22,7 @@ pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
         IntakeLimit::Records => (
             "The node is not accepting messages, because its memory is full of results that wait for a \
              broker or a server",
-            "Restore that connection, or raise `memory_bytes` in the board file and restart.",
+            "Restore that connection, or raise `memory_bytes` in the board profile and restart.",
         ),
         IntakeLimit::Messages => (
             "The node is not accepting messages, because too many messages are waiting for functions",
@@ -32,15 +32,15 @@ pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
             "The node is not accepting messages, because too many stored results are waiting for a broker or \
              a server",
             "Check that the broker or server is connected and keeps up, and repair any damaged storage. For \
-             longer outages, make room on the disk, and raise `base_bytes` in the board file.",
+             longer outages, make room on the disk, and raise `base_bytes` in the board profile.",
         ),
         IntakeLimit::Timers => (
             "The node is not accepting messages, because its memory is full of timers",
-            "Raise `memory_bytes` in the board file and restart, or cancel timers in your functions.",
+            "Raise `memory_bytes` in the board profile and restart, or cancel timers in your functions.",
         ),
         IntakeLimit::States | IntakeLimit::Unknown(_) => (
             "The node is not accepting messages, because its memory is full of states that are in use",
-            "Raise `memory_bytes` in the board file and restart.",
+            "Raise `memory_bytes` in the board profile and restart.",
         ),
     }
 }

@@ -55,7 +55,7 @@ pub fn cause_and_remedy<'a>(ended: &'a str, remedy: &'a str) -> (&'a str, &'a st
 /// Returns what is damaged, from the text of a storage fault that a board gossips, by removing the fixed
 /// prefix.
 pub fn damage(fault: &str) -> &str {
-    fault.trim_start_matches("the base is damaged: ")
+    fault.rsplit_once(" is damaged: ").map_or(fault, |(_, what)| what)
 }
 
 /// Splits the text with which Flink refused a test state or timer at its first colon: into what was tested,
@@ -131,6 +131,7 @@ mod tests {
         assert_eq!(cause_and_remedy("no module; install it", "; install it"), ("no module", "; install it"));
         assert_eq!(cause_and_remedy("signal: 11", "; install it"), ("signal: 11", ""));
         assert_eq!(damage("the base is damaged: a/f/1"), "a/f/1");
+        assert_eq!(damage("the database is damaged: a/f/1"), "a/f/1");
         assert_eq!(trial_and_rest("a/f: no endpoint"), ("a/f", ": no endpoint"));
         assert_eq!(without_trial_id("a/f/trial: no endpoint", "trial"), "a/f: no endpoint");
         assert_eq!(skip_cause("in/1: no number", Some("in/1")), "no number");

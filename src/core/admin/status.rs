@@ -1,8 +1,8 @@
 //! The status of a node: one value that the page, the metrics, the health assessment and the commands share.
 //!
-//! It becomes JSON only at the admin socket, and `tests/operation/status_shape.rs` pins that shape. A command
-//! may talk to a node of another version, so decoding ignores unknown fields and gives missing ones their
-//! default.
+//! It becomes JSON only at the admin socket, and `tests/system/operation/status_shape.rs` pins that shape. A
+//! command may talk to a node of another version, so decoding ignores unknown fields and gives missing ones
+//! their default.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -208,7 +208,7 @@ fn text_of(format: PayloadFormat, value: Builtin<'_>) -> Option<Payload> {
 pub enum DecodeError {
     #[error("the topic `{topic}` does not match `{pattern}`")]
     Topic { topic: String, pattern: String },
-    #[error("{what} has {bytes} bytes; the limit is {bytes_max}")]
+    #[error("{what} is {bytes} bytes long; the limit is {bytes_max}")]
     TooLong { what: &'static str, bytes: usize, bytes_max: usize },
     #[error("the payload is not UTF-8")]
     NotUtf8,

@@ -217,7 +217,7 @@ pub fn answered(status: u16, content_type: Option<&str>, body: Vec<u8>) -> CallO
 pub fn bounded(call: &CallAttempt, outcome: CallOutcome) -> CallOutcome {
     match (&outcome, call.reply_bytes_max) {
         (CallOutcome::Answered { body, .. }, Some(limit)) if body.len() > limit => {
-            let text = format!("it has {} bytes; the limit is {limit}", body.len());
+            let text = format!("it is {} bytes long; the limit is {limit}", body.len());
             CallOutcome::Failed { failure: AttemptFailureKind::TooLarge, text }
         }
         _ => outcome,

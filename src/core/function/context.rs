@@ -683,7 +683,7 @@ impl Context<'_> {
         };
         if subkey.len() > TABLE_KEY_BYTES_MAX {
             return Err(FunctionError::new(format!(
-                "a key of table `{name}` has {} bytes; the limit is {TABLE_KEY_BYTES_MAX}",
+                "a key of table `{name}` is {} bytes long; the limit is {TABLE_KEY_BYTES_MAX}",
                 subkey.len()
             )));
         }
@@ -700,7 +700,7 @@ impl Context<'_> {
         let bytes = value.typename.len() + value.value.len() + value.unknown_fields.bytes().len();
         if let Err(size) = self.sizes.check_value(bytes) {
             return Err(FunctionError::terminal(format!(
-                "keep less if you can: a value of state `{name}` has {size}"
+                "keep less if you can: a value of state `{name}` is {size}"
             )));
         }
         self.stage(name, Change::Put { subkey, value })
@@ -823,7 +823,7 @@ pub(crate) fn check_target(directory: &dyn Directory, target: &Address) -> Resul
 #[doc(hidden)]
 pub fn check_size(value: &TypedValue, sizes: &SizeLimits) -> Result<(), FunctionError> {
     let bytes = value.typename.len() + value.bytes().len() + value.unknown_fields.bytes().len();
-    sizes.check_value(bytes).map_err(|size| FunctionError::terminal(format!("a value has {size}")))
+    sizes.check_value(bytes).map_err(|size| FunctionError::terminal(format!("a value is {size}")))
 }
 
 /// The error of an invocation whose effects have exceeded their limit.
@@ -831,7 +831,7 @@ pub fn check_size(value: &TypedValue, sizes: &SizeLimits) -> Result<(), Function
 #[cold]
 pub fn too_many_effects(size: TooLarge) -> FunctionError {
     FunctionError::terminal(format!(
-        "the effects of one invocation have at least {size}. Each message and each closed window counts, so split \
+        "the effects of one invocation are at least {size}. Each message and each closed window counts, so split \
          an upload into smaller parts"
     ))
 }
@@ -842,7 +842,7 @@ fn checked_token(token: &str) -> Result<SmolStr, FunctionError> {
     }
     if token.len() > TOKEN_BYTES_MAX {
         return Err(FunctionError::new(format!(
-            "a cancellation token has {} bytes; the limit is {TOKEN_BYTES_MAX}",
+            "a cancellation token is {} bytes long; the limit is {TOKEN_BYTES_MAX}",
             token.len()
         )));
     }

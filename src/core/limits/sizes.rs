@@ -85,7 +85,7 @@ impl SizeLimits {
     }
 }
 
-/// A size above its limit. Its text continues a sentence such as "the value has", and includes the remedy.
+/// A size above its limit. Its text continues a sentence such as "the value is", and includes the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLarge {
     bytes: usize,
@@ -103,7 +103,7 @@ impl TooLarge {
 impl fmt::Display for TooLarge {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { bytes, limit, highest } = self;
-        write!(formatter, "{bytes} bytes; the limit is {limit}. ")?;
+        write!(formatter, "{bytes} bytes long; the limit is {limit}. ")?;
         if bytes <= highest {
             write!(formatter, "Raise {MEMORY_SETTING}")
         } else {
@@ -151,11 +151,11 @@ mod tests {
         let refusal = |bytes| SizeLimits::DEFAULT.check_value(bytes).unwrap_err().to_string();
         assert_eq!(
             refusal(262_145),
-            "262145 bytes; the limit is 262144. Raise `memory_bytes` per worker in each board's profile, as `--board server` does"
+            "262145 bytes long; the limit is 262144. Raise `memory_bytes` per worker in each board's profile, as `--board server` does"
         );
         assert_eq!(
             refusal(8_388_609),
-            "8388609 bytes; the limit is 262144. No board allows more than 8388608 bytes"
+            "8388609 bytes long; the limit is 262144. No board allows more than 8388608 bytes"
         );
     }
 }

@@ -107,7 +107,7 @@ impl Selection {
         if let Some(name) = &self.order
             && !has_order(self.kind_of(name))
         {
-            return Err(format!("the values of `{name}` have no order: choose a number, a text or a time"));
+            return Err(format!("the values of `{name}` have no order: choose a number, a string or a time"));
         }
         self.conditions.iter().try_for_each(|condition| condition.check(self.kind_of(&condition.field)))
     }
@@ -121,7 +121,7 @@ impl Condition {
             _ if value.is_null() => Err(format!("only `==` and `!=` can compare `{field}` with `None`")),
             Operator::Contains if matches!(kind, Kind::Text | Kind::List | Kind::Set | Kind::Map) => Ok(()),
             Operator::Contains => {
-                Err(format!("`contains` needs a text, a list, a set or a map, which `{field}` is not"))
+                Err(format!("`contains` needs a string, a list, a set or a map, which `{field}` is not"))
             }
             _ if has_order(kind) => Ok(()),
             _ => Err(format!("the values of `{field}` have no order, so `{operator}` cannot compare them")),

@@ -163,7 +163,7 @@ impl AttemptFailure {
     pub fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
         Self::new(
             AttemptFailureKind::TooLarge,
-            format!("it has {bytes} bytes; the limit is {bytes_max} bytes"),
+            format!("it is {bytes} bytes long; the limit is {bytes_max} bytes"),
         )
     }
 }

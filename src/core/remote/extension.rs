@@ -14,6 +14,9 @@
 //! UnusedAttribute          1 state · 2 attribute
 //! UndecodedAnswer          1 position · 2 asked · 3 reason · 4 is_own
 //! ```
+//! The zone's rules are a TZif file, or a rule as in the variable `TZ`. With `removes_rejection`, the node
+//! can retry a rejected continuation.
+//!
 //! A reply with a `BatchStop` is *partial*. Its result has the effects of the first `handled` messages, the
 //! next message has failed, and the rest did not run. A caller that skips the field would take all messages
 //! as handled, so a function sends it only if the request has `takes_partial_reply`. With

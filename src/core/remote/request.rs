@@ -10,11 +10,14 @@
 //! Headers                  1 header: Header, …
 //! Header                   1 name · 2 value
 //! ```
-//! - Every known state is listed, even without a value, because an SDK asks for any state whose name is
-//!   missing.
+//! - Every known state is listed, sorted by name and even without a value, because an SDK asks for any state
+//!   whose name is missing. An expired state has no value.
+//! - Only `has_value` says whether a value is present, because 0, `false` and `""` have no bytes. The unknown
+//!   fields of a `TypedValue` are kept, and follow the known ones.
 //! - The encoding is canonical proto3, because StateFun's Java SDK parses parts of it by hand.
 //! - A record's headers are not part of StateFun's protocol. Only programs get them, in a field that the SDKs
-//!   skip and that the Python module reads.
+//!   skip and that the Python module reads. They are those of routers, and `time`, which is when the node
+//!   accepted the record, in Unix milliseconds.
 
 use bytes::Bytes;
 

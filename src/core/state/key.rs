@@ -215,7 +215,10 @@ impl<'a> Key<'a> {
             }
         }
 
-        assert!(out.len() - start <= crate::limits::BASE_KEY_BYTES_MAX, "a key longer than the base takes");
+        assert!(
+            out.len() - start <= crate::limits::BASE_KEY_BYTES_MAX,
+            "a key longer than the database takes"
+        );
     }
 
     pub fn to_vec(&self) -> Vec<u8> {

@@ -58,7 +58,7 @@ pub enum InvalidRequest {
     #[error("the request is malformed: {0}")]
     Malformed(String),
     /// The value for this placeholder is a list or an object.
-    #[error("`{0}` must be a text, a number or a bool")]
+    #[error("`{0}` must be a string, a number or a bool")]
     NoScalar(String),
 }
 
@@ -191,7 +191,9 @@ pub fn without_secrets(json: &[u8]) -> Cow<'_, [u8]> {
 }
 
 pub(super) fn json_value(typename: &'static str, value: &impl Serialize) -> TypedValue {
-    let Ok(json) = serde_json::to_vec(value) else { unreachable!("the fields are texts, numbers and JSON") };
+    let Ok(json) = serde_json::to_vec(value) else {
+        unreachable!("the fields are strings, numbers and JSON")
+    };
     TypedValue::new(typename, json)
 }
 
@@ -230,7 +232,7 @@ mod tests {
     #[test]
     fn a_list_fills_no_placeholder() {
         let error = HttpRequest::parse(br#"{"secrets": {"ids": [1]}}"#).unwrap_err();
-        assert_eq!(error.to_string(), "`ids` must be a text, a number or a bool");
+        assert_eq!(error.to_string(), "`ids` must be a string, a number or a bool");
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl StateExporter {
             }
             if value.value.len() > VALUE_BYTES_DEFAULT {
                 findings.push(format!(
-                    "`{name}` of {function_type}/{id} has {} bytes, but the limit on Flink is \
+                    "`{name}` of {function_type}/{id} is {} bytes long, but the limit on Flink is \
                      {VALUE_BYTES_DEFAULT}: spread it over several states",
                     value.value.len()
                 ));

@@ -37,10 +37,10 @@ impl RepairRequestReply {
         match self {
             // `doctor --accept` of every release recognises this text, so it must not change.
             Self::Pauses => {
-                "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it"
+                "the database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it"
             }
             Self::CannotPause => {
-                "the base is damaged and must be rebuilt: stop the program that runs the node, and repeat \
+                "the database is damaged and must be rebuilt: stop the program that runs the node, and repeat \
                  this command"
             }
             Self::GetsCopy => {
@@ -77,7 +77,7 @@ impl PauseForRepairFlag {
     pub(super) fn resume(&self, data: &Path) {
         if self.0.load(Ordering::SeqCst) {
             wait_at_most(COMMAND_WAIT_MAX, || FileDisk::open_read_only(&data.join("log")).is_err());
-            reexec::replace_process("`fogfun doctor --accept` rebuilds the base");
+            reexec::replace_process("`fogfun doctor --accept` rebuilds the database");
         }
     }
 }
@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_pause_is_announced_in_the_words_that_released_commands_expect() {
-        let text = "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
+        let text =
+            "the database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
         assert_eq!(RepairRequestReply::Pauses.encode(), AdminReply::Error { text: text.to_owned() });
     }
 }

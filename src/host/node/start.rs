@@ -655,7 +655,7 @@ pub fn require_data(data: &Path) -> Result<(), MissingDataError> {
 
 fn cannot_start(error: &BaseError) -> String {
     match error {
-        BaseError::Damaged { .. } => format!("{error}; `fogfun doctor --accept` rebuilds the base"),
+        BaseError::Damaged { .. } => format!("{error}; `fogfun doctor --accept` rebuilds the database"),
         error => error.to_string(),
     }
 }

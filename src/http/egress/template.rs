@@ -336,9 +336,9 @@ pub enum FillError {
     EmptySegment(String),
     #[error("`{0}` fills a header, so pass it as a secret")]
     NoSecret(String),
-    #[error("the URL has {0} bytes; the limit is {PATH_BYTES_MAX}")]
+    #[error("the URL is {0} bytes long; the limit is {PATH_BYTES_MAX}")]
     UrlTooLong(usize),
-    #[error("it has {0} bytes; the limit is {HEADER_BYTES_MAX}")]
+    #[error("it is {0} bytes long; the limit is {HEADER_BYTES_MAX}")]
     HeaderTooLong(usize),
     #[error("the id or the value has a line break or another control character")]
     ControlCharacter,

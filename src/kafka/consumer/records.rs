@@ -44,7 +44,7 @@ pub(super) fn accept(
     // A value within the highest configurable limit is kept intact in its dead letter, so that it can be
     // retried under a higher limit.
     let refusal = if let Err(size) = SizeLimits::HIGHEST.check_value(length(&record.value)) {
-        Some(format!("the record was not kept: its value has {size}"))
+        Some(format!("the record was not kept: its value is {size}"))
     } else if metadata_bytes > METADATA_BYTES_MAX || record.headers().nth(HEADERS_MAX).is_some() {
         Some(format!(
             "the record was not kept: its key and headers have {metadata_bytes} bytes; the limit is \

@@ -271,7 +271,7 @@ impl Specification {
         let bytes_max = PACKET_BYTES_DEFAULT.max(config.memory_bytes / 4);
         if bytes_max < config.packet_bytes_max {
             let message = format!("the listener's memory has room for packets of at most {bytes_max} bytes");
-            let help = "lower `packetBytesMax`, or raise `memory_bytes` in the board file".to_owned();
+            let help = "lower `packetBytesMax`, or raise `memory_bytes` in the board profile".to_owned();
             errors.add(place, message, help);
         }
         for session in

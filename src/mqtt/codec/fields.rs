@@ -127,7 +127,7 @@ fn variable_bytes(number: usize) -> usize {
 #[inline]
 pub(crate) fn put_binary(out: &mut impl BufMut, bytes: &[u8]) {
     let Ok(length) = u16::try_from(bytes.len()) else {
-        unreachable!("a text of more than 65,535 bytes was refused where it came in")
+        unreachable!("a string of more than 65,535 bytes was refused where it came in")
     };
     out.put_u16(length);
     out.put_slice(bytes);

@@ -184,7 +184,7 @@ fn dead_letter_oversized(
     let topic = &publish.topic;
     let bytes_max = config.packet_bytes_max;
     let text = format!(
-        "the record on `{topic}` has {bytes} bytes, `packetBytesMax` is {bytes_max}: its payload was not kept"
+        "the record on `{topic}` is {bytes} bytes long, `packetBytesMax` is {bytes_max}: its payload was not kept"
     );
     worker.accept(Err(invalid(DeadLetterKind::TooLarge, &text)), &|| {
         let mut envelope = envelope_of(publish, None);

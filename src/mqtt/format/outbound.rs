@@ -122,9 +122,11 @@ pub enum EncodeError {
     Value(#[from] UnencodableValue),
     #[error("the property `{name}` has U+{code:04X}, a character that brokers refuse")]
     Character { name: String, code: u32 },
-    #[error("the name or value of a property has {bytes} bytes; MQTT allows {TOPIC_BYTES_MAX}")]
+    #[error("the name or value of a property is {bytes} bytes long; MQTT allows {TOPIC_BYTES_MAX}")]
     PropertyTooLong { bytes: usize },
-    #[error("the payload has {bytes} bytes; the limit for MQTT is {MQTT_PAYLOAD_BYTES_MAX} on every board")]
+    #[error(
+        "the payload is {bytes} bytes long; the limit for MQTT is {MQTT_PAYLOAD_BYTES_MAX} on every board"
+    )]
     TooLong { bytes: usize },
 }
 

@@ -65,7 +65,9 @@ pub(super) fn described<'a>(
         correlation_data: publish.correlation_data.as_ref().map(|data| BASE64_STANDARD.encode(data)),
         format,
     };
-    let Ok(mut json) = serde_json::to_vec(&described) else { unreachable!("names and texts always encode") };
+    let Ok(mut json) = serde_json::to_vec(&described) else {
+        unreachable!("names and strings always encode")
+    };
 
     // Append the payload verbatim, to avoid parsing it.
     json.pop();

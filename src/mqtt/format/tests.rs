@@ -147,16 +147,14 @@ fn a_payload_that_is_not_its_format_is_reported() {
     assert_eq!(value(PayloadFormat::Text, None, b"\xff").unwrap_err(), "the payload is not UTF-8");
     assert_eq!(
         value(PayloadFormat::Raw, Some("a/b"), &vec![0; MQTT_PAYLOAD_BYTES_MAX + 1]).unwrap_err(),
-        "the payload has 262145 bytes; the limit is 262144"
+        "the payload is 262145 bytes long; the limit is 262144"
     );
 }
 
 #[test]
 fn json_that_a_correction_makes_too_long_is_refused() {
     let json = [b"\"".as_slice(), &vec![0xb0; MQTT_PAYLOAD_BYTES_MAX - 2], b"\""].concat();
-    assert!(
-        value(PayloadFormat::Json, Some("a/b"), &json).unwrap_err().starts_with("the corrected JSON has")
-    );
+    assert!(value(PayloadFormat::Json, Some("a/b"), &json).unwrap_err().starts_with("the corrected JSON is"));
 }
 
 #[test]
@@ -196,7 +194,7 @@ fn an_id_comes_from_where_the_topic_says() {
     assert_eq!(id(IdSource::None, ""), Ok(None));
     assert_eq!(
         id(pointer(""), &format!("\"{}\"", "x".repeat(ID_BYTES_MAX + 1))).unwrap_err(),
-        "the id has 161 bytes; the limit is 160"
+        "the id is 161 bytes long; the limit is 160"
     );
     let elsewhere = ReceivedPublish { topic: "oven/7/t".into(), ..publish(b"") };
     assert_eq!(
@@ -293,7 +291,7 @@ fn own_types_go_out_as_they_are_if_the_format_allows() {
     }
     assert_eq!(
         sent(&egress(Some("a"), PayloadFormat::Raw), own(&vec![0; MQTT_PAYLOAD_BYTES_MAX + 1])).unwrap_err(),
-        "the payload has 262145 bytes; the limit for MQTT is 262144 on every board"
+        "the payload is 262145 bytes long; the limit for MQTT is 262144 on every board"
     );
 }
 
@@ -437,7 +435,7 @@ proptest! {
     }
 }
 
-/// `tests/brokers/session_mosquitto.rs` checks these characters against the real broker.
+/// `tests/system/brokers/session_mosquitto.rs` checks these characters against the real broker.
 #[test]
 fn what_a_broker_would_close_the_connection_for_is_refused() {
     let refused = ["\n", "\u{1}", "\u{7f}", "\u{85}", "\u{fdd0}", "\u{ffff}", "\u{1fffe}"];
@@ -479,7 +477,7 @@ fn a_property_that_no_packet_can_carry_is_refused() {
     assert_eq!(sent(&longest, &longest), Ok(()));
     for (name, value) in [("name", &*long), (&*long, "value"), ("response-topic", &long)] {
         let error = sent(name, value).unwrap_err();
-        assert!(error.contains("65536 bytes; MQTT allows 65535") && error.len() < 200, "{error}");
+        assert!(error.contains("65536 bytes long; MQTT allows 65535") && error.len() < 200, "{error}");
     }
 }
 

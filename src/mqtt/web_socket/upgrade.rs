@@ -56,7 +56,7 @@ impl UpgradeRequest {
 /// The HTTP response to a request that is not a valid WebSocket upgrade. It has a readable text, because a
 /// person may have typed the listener's address into a browser.
 pub(super) const REFUSAL: &str = "HTTP/1.1 400 Bad Request\r\nSec-WebSocket-Version: 13\r\n\
-    Connection: close\r\nContent-Type: text/plain\r\n\r\nThis port accepts only MQTT, also over WebSocket.\n";
+    Connection: close\r\nContent-Type: text/plain\r\n\r\nThis port accepts only MQTT and MQTT over WebSocket.\n";
 
 /// A client's side of the handshake.
 #[derive(Debug)]

@@ -269,7 +269,7 @@ fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> 
 
 pub(super) fn too_large(bytes: usize) -> String {
     format!(
-        "the answer has {bytes} bytes, and no longer fits into the state of the id that asked. Ask for less \
+        "the answer is {bytes} bytes long, and no longer fits into the state of the id that asked. Ask for less \
          at a time, or raise the board's limits on sizes"
     )
 }

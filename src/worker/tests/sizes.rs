@@ -47,8 +47,8 @@ fn a_value_above_the_limit_is_a_dead_letter_at_once_that_names_the_setting() {
     let mut bench = Bench::new(1, limits(), module(function));
     send(&mut bench, "x", "fill");
     let [letter] = bench.events_of("dead-letter")[..] else { panic!() };
-    assert!(letter.contains("has 1000028 bytes; the limit is 262144. Raise `memory_bytes`"), "{letter}");
-    assert!(letter.contains("keep less if you can: a value of state `text` has"), "{letter}");
+    assert!(letter.contains("is 1000028 bytes long; the limit is 262144. Raise `memory_bytes`"), "{letter}");
+    assert!(letter.contains("keep less if you can: a value of state `text` is"), "{letter}");
 }
 
 #[test]
@@ -86,7 +86,10 @@ fn under_a_lower_limit_only_the_ids_with_a_larger_state_wait() {
     assert!(status.memory_bytes < LARGE_BYTES as u64, "the state is not kept in memory");
     let [waiting] = &status.too_large[..] else { panic!() };
     assert_eq!((waiting.ids, waiting.id.as_str()), (1, "large"));
-    assert!(waiting.reason.starts_with("state `text` has 1000004 bytes; the limit is 262144"), "{waiting:?}");
+    assert!(
+        waiting.reason.starts_with("state `text` is 1000004 bytes long; the limit is 262144"),
+        "{waiting:?}"
+    );
 
     change_sizes(&mut bench, SizeLimits::HIGHEST);
     let status = bench.status(0);
@@ -101,7 +104,7 @@ fn under_a_lower_limit_a_larger_message_waits_with_those_behind_it() {
     change_sizes(&mut bench, SizeLimits::DEFAULT);
     let status = bench.status(0);
     assert_eq!((status.messages_waiting, status.dead_letters), (2, 0));
-    assert!(status.too_large[0].reason.starts_with("its next message has 1000004 bytes"));
+    assert!(status.too_large[0].reason.starts_with("its next message is 1000004 bytes long"));
     let instance = bench.workers[0].instances.get(&address("test/a", "x")).unwrap();
     assert!(matches!(instance.status(), SchedulingState::WaitingForLimit { .. }));
 }

@@ -3,7 +3,7 @@
 //! `fogfun` forwards `check`, `run` and `replay` to that binary. `dev` and `deploy` ask it for its objects.
 //! A node without the project's objects would acknowledge their records and lose them. But a board may have
 //! no cargo, and a PC may lack a library that only the boards have, so other projects must work without a
-//! build. The table of layouts in tests/functions/dev/layouts.rs says what happens in each case.
+//! build. The table of layouts in tests/system/functions/dev/layouts.rs says what happens in each case.
 
 mod project;
 

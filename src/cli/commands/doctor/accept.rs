@@ -78,7 +78,7 @@ fn accept_on_running_node(data: &Path, lost: Option<String>) -> Result<AcceptedD
 
 fn show(DatabaseRebuildPaths { kept, list }: &DatabaseRebuildPaths) -> Result<(), Failure> {
     print(&format!(
-        "the base (the node's database) was rebuilt; the damaged file is in {}: replace the storage",
+        "the database was rebuilt; the damaged file is in {}: replace the storage",
         kept.display()
     ));
     let Some(list) = list else {

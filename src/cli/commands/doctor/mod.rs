@@ -277,7 +277,7 @@ fn base(data: &Path) -> CheckResult {
     match repair::examine(data) {
         Ok(DatabaseCondition::Sound) => CheckResult::ok("base", "all checksums match"),
         Ok(DatabaseCondition::Repairable(losses)) if losses.is_empty() => {
-            let advice = format!("replace the storage; `{accept}` rebuilds the base");
+            let advice = format!("replace the storage; `{accept}` rebuilds the database");
             CheckResult::damage("base", "damaged, but every entry can be recovered", advice)
         }
         Ok(DatabaseCondition::Repairable(losses)) => {

@@ -95,7 +95,7 @@ impl ReplyReader {
             return Ok(Some((number, CallOutcome::DECLINED)));
         }
         if self.missing > bound {
-            let text = format!("it has {} bytes; the limit is {bound}", self.missing);
+            let text = format!("it is {} bytes long; the limit is {bound}", self.missing);
             return Ok(Some((number, CallOutcome::Failed { failure: AttemptFailureKind::TooLarge, text })));
         }
 

@@ -56,11 +56,13 @@ pub(super) fn unfit(
     }
     let longest = record.text_bytes_max();
     if longest > TOPIC_BYTES_MAX {
-        return Some(format!("its topic or a property has {longest} bytes; MQTT allows {TOPIC_BYTES_MAX}"));
+        return Some(format!(
+            "its topic or a property is {longest} bytes long; MQTT allows {TOPIC_BYTES_MAX}"
+        ));
     }
     let bytes = publish_bytes(packet, protocol);
     (bytes > peer.packet_bytes_max)
-        .then(|| format!("the packet has {bytes} bytes; the broker's limit is {}", peer.packet_bytes_max))
+        .then(|| format!("the packet is {bytes} bytes long; the broker's limit is {}", peer.packet_bytes_max))
 }
 
 pub(super) fn publish(

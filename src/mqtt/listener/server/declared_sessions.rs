@@ -66,7 +66,9 @@ impl SessionOwner for Server {
             ));
         }
         if !self.make_room(SESSION_BYTES, context) {
-            return Err("the listener's memory is full, so raise `memory_bytes` in the board file".to_owned());
+            return Err(
+                "the listener's memory is full, so raise `memory_bytes` in the board profile".to_owned()
+            );
         }
         Ok(())
     }

@@ -135,7 +135,7 @@ def _check_closed_windows(context: Any, sent: list[bytes]) -> None:
         raise ValueError(
             f"this call has closed {len(windows)} windows, and only about {len(windows) * limit // size} fit"
             " into its reply. Split the upload into smaller parts, or raise the board's `memory_bytes` or the"
-            f" endpoint's `payload_max_bytes`: the reply has {size} bytes; the limit is {limit}"
+            f" endpoint's `payload_max_bytes`: the reply is {size} bytes long; the limit is {limit}"
         )
 
 

@@ -92,7 +92,9 @@ class Answerer:
 
     def handle(self, context: CallContext) -> None:
         if context.argument[TYPENAME] != ASKED:
-            raise Reject(f"`{self._receiver.name}` takes no messages: ask the `Output` of this function")
+            raise Reject(
+                f"`{self._receiver.name}` does not accept messages: ask the `Output` of this function"
+            )
         verdict = self._judge(read_json(context.argument[CONTENT]), context.time_zone)
         context.send_egress(LazyEgressMessage("fogfun/verdict", verdict))
 

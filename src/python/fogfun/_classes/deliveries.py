@@ -147,7 +147,9 @@ class Deliverer:
 
     def handle(self, context: CallContext) -> None:
         if context.argument[TYPENAME] != DELIVERIES:
-            raise Reject(f"`{self._receiver.name}` takes no messages: call the `Output` of this function")
+            raise Reject(
+                f"`{self._receiver.name}` does not accept messages: call the `Output` of this function"
+            )
         batch = [read_delivery(self._codec, it) for it in read_json(context.argument[CONTENT])]
 
         # The node gives up a call after its endpoint's timeout, but cannot stop it.

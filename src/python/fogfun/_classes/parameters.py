@@ -73,7 +73,7 @@ def _scalar(name: str, value: Any) -> Any:
     plain = _CODECS.dump_any(value)
     if plain is not None and not isinstance(plain, (str, int, float)):
         raise TypeError(
-            f"`{name}` fills a placeholder, so it must be a text, a number, a bool, a time or `None`, and"
+            f"`{name}` fills a placeholder, so it must be a string, a number, a bool, a time or `None`, and"
             f' not a `{type(value).__name__}`. For a list, write `",".join(…)`'
         )
     return plain

@@ -64,7 +64,7 @@ class OutsideCodecs(Codecs):
         def dump(key: Any) -> Any:
             plain = self.dump_any(key)
             if not isinstance(plain, (str, int, float)):
-                raise Mismatch("a text", key)
+                raise Mismatch("a string", key)
             return plain
 
         return self.of(str)._replace(dump=dump)

@@ -90,7 +90,7 @@ def _dump_any(value: Any) -> Any:
     if isinstance(value, dict):
         for key, item in value.items():
             if not isinstance(key, str):
-                raise Mismatch("annotated as in `dict[int, …]`, or have only texts as keys", value)
+                raise Mismatch("annotated as in `dict[int, …]`, or have only strings as keys", value)
             _dump_any(item)
     elif isinstance(value, (list, tuple)):
         for item in value:

@@ -58,7 +58,7 @@ class Selection:
 
         name = str(field).removeprefix("-")
         if _kind(self._codec(name).shape) in _WITHOUT_ORDER:
-            raise TypeError(f"the values of `{name}` have no order: choose a number, a text or a time")
+            raise TypeError(f"the values of `{name}` have no order: choose a number, a string or a time")
 
         ordered = copy.copy(self)
         ordered._order = field
@@ -86,7 +86,7 @@ class Selection:
         if operator == "contains":
             if kind not in ("str", *_COLLECTIONS):
                 raise TypeError(
-                    f"`contains` needs a text, a list, a set or a dictionary, which `{name}` is not"
+                    f"`contains` needs a string, a list, a set or a dictionary, which `{name}` is not"
                 )
             codec = codec.part or codec
         elif operator not in ("==", "!=") and kind in _WITHOUT_ORDER:

@@ -115,7 +115,7 @@ def _no_json(value: Any) -> TypeError:
     elif isinstance(value, (bytes, bytearray)):
         remedy = "write `value.decode()` or `value.hex()`"
     else:
-        remedy = "turn it into a text, a number, a list or a dictionary"
+        remedy = "turn it into a string, a number, a list or a dictionary"
     return TypeError(f"Object of type {type(value).__name__} is not JSON serializable: {remedy}")
 
 

@@ -2,7 +2,7 @@
 
 The command `fogfun` judges what depends on module.yaml. A harness without that file runs without the command,
 so the limits of src/core/limits, src/core/remote/reply.rs and src/mqtt/topic.rs have copies here.
-tests/functions/programs/agreement.py holds the harness and a node to the same cases.
+tests/system/functions/programs/agreement.py holds the harness and a node to the same cases.
 """
 
 from __future__ import annotations
@@ -47,8 +47,9 @@ def check_size(what: str, content: str | bytes, bytes_max: int) -> None:
 def check_reply(reply: bytes, bytes_max: int) -> None:
     if len(reply) > bytes_max:
         raise ValueError(
-            f"for `payload_max_bytes`, the reply has {len(reply)} bytes; the limit is {bytes_max}. Split the"
-            " work over several calls, so that each sends, stores and closes less, or raise that limit"
+            f"for `payload_max_bytes`, the reply is {len(reply)} bytes long; the limit is {bytes_max}."
+            " Split the work over several calls, so that each sends, stores and closes less, or raise that"
+            " limit"
         )
 
 
@@ -137,7 +138,7 @@ def warn_of_unused(egress: Any, value: Any) -> None:
 
 def _check_count(what: str, size: int, bytes_max: int) -> None:
     if size > bytes_max:
-        raise ValueError(f"{what} has {size} bytes; the limit is {bytes_max}")
+        raise ValueError(f"{what} is {size} bytes long; the limit is {bytes_max}")
 
 
 def _check_address(function: str, id: str) -> None:

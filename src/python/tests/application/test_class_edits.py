@@ -57,7 +57,7 @@ class Edits(unittest.TestCase):
         for edit, expected in [
             (("still_open", "late"), "Door has no method `still_open`"),
             (("still_open(self)", "still_open(self, times: int)"), "no longer fits Door.still_open"),
-            (("int = 0", "str = ''"), "old type.*`count` must be a text"),
+            (("int = 0", "str = ''"), "old type.*`count` must be a string"),
         ]:
             with self.assertRaisesRegex((Reject, TypeError), expected):
                 self.opened_before(edit).advance(10)

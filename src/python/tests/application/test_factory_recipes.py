@@ -1,6 +1,6 @@
 """The guide's recipes for uploads, totals, shifts and orders are exact, both live and in a backlog.
 
-tests/functions/recipes.rs runs them on a node that is killed.
+tests/system/functions/recipes.rs runs them on a node that is killed.
 """
 
 from __future__ import annotations

@@ -190,7 +190,10 @@ class Calls(unittest.TestCase):
 
     def test_an_unreadable_value_and_an_ordinary_message_are_refused_without_a_call(self) -> None:
         calls: list[object] = []
-        for message, words in [(Message(7), "must be a `Sale`"), (Message(SALE, "a/b"), "takes no messages")]:
+        for message, words in [
+            (Message(7), "must be a `Sale`"),
+            (Message(SALE, "a/b"), "does not accept messages"),
+        ]:
             with self.subTest(words), self.assertRaisesRegex(Reject, words):
                 serving(calls.append)(message)
         self.assertEqual(calls, [])

@@ -94,7 +94,7 @@ class Payloads(unittest.TestCase):
         for annotation, value, expected in [
             ("Decimal", "inf", "must be a `Decimal`"),
             ("bytes", 12, "must be a `bytes`"),
-            ("str", [1], "must be a text"),
+            ("str", [1], "must be a string"),
             ("bool", [1], "must be a bool"),
             ("datetime", [1], "must be a `datetime`"),
             ("datetime", str(2**64), "must be a `datetime`"),
@@ -134,7 +134,7 @@ class Results(unittest.TestCase):
         for annotation, value, expected in [
             ("int", "Tag(1)", "`box` must be a `Box`"),
             ("Union[float, list]", "Box('warm')", "`box.it` must be a number or a list"),
-            ("dict", "Box({(1, 2): 3})", r"must be a text, but is \(1, 2\)"),
+            ("dict", "Box({(1, 2): 3})", r"must be a string, but is \(1, 2\)"),
         ]:
             with self.subTest(annotation), self.assertRaisesRegex(TypeError, expected):
                 published(annotation, f"self.box({value})")
@@ -173,5 +173,5 @@ class Results(unittest.TestCase):
         self.assertEqual(effects.reply, [1.5, 60])
 
     def test_a_value_that_json_cannot_hold_is_refused_with_advice(self) -> None:
-        with self.assertRaisesRegex(TypeError, "complex is not JSON serializable: turn it into a text"):
+        with self.assertRaisesRegex(TypeError, "complex is not JSON serializable: turn it into a string"):
             published("int", "self.anything([1j])")

@@ -144,7 +144,7 @@ class Durations(unittest.TestCase):
     def test_the_warning_suggests_no_age_under_the_minimum(self) -> None:
         for number, texts in [(5, '"5 s"'), (1000, '"1000 s" or "1000 ms"')]:
             [warning] = lacking_units(load(DURATIONS, ("give_up_after=HOUR", f"give_up_after={number}")))
-            self.assertRegex(warning, f"a text such as {texts}$")
+            self.assertRegex(warning, f"a string such as {texts}$")
 
 
 class Logging(unittest.TestCase):

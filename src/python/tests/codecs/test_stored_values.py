@@ -200,7 +200,7 @@ class Types(Meters):
 
     def test_a_value_that_would_not_return_is_refused_with_its_place(self) -> None:
         for annotation, value, expected in [
-            ("Any", "{'a': [{1: 2}]}", "only texts as keys"),
+            ("Any", "{'a': [{1: 2}]}", "only strings as keys"),
             ("timedelta", "timedelta(days=36_501, microseconds=1)", "whole seconds"),
             ("Union[str, date]", "date(2027, 1, 1)", "distinct in JSON"),
             ("Totals", "Totals('much')", "`other.kwh` must be a number"),
@@ -233,7 +233,7 @@ class Types(Meters):
         self.start()
         self.do("self.totals.kwh = 7")
         self.edit(("kwh: float = 0", "kwh: str = ''"))
-        with self.assertRaisesRegex(TypeError, "old type.*`totals.kwh` must be a text"):
+        with self.assertRaisesRegex(TypeError, "old type.*`totals.kwh` must be a string"):
             self.do("self.totals")
 
 
@@ -468,7 +468,7 @@ class Results(unittest.TestCase):
     def test_a_bare_dict_has_the_keys_that_an_annotated_one_may_have(self) -> None:
         expected = {"2027-03-01": 1, "7": 2, "text": 3}
         self.assertEqual(Harness(shop).call(Line, "x", "keyed").published, [("untyped", expected)])
-        with self.assertRaisesRegex(TypeError, r"must be a text, but is \(1, 2\)"):
+        with self.assertRaisesRegex(TypeError, r"must be a string, but is \(1, 2\)"):
             Harness(shop).call(Line, "x", "keyed_by_pair")
 
     def test_a_decimal_in_a_point_stays_a_number(self) -> None:

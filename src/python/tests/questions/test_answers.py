@@ -119,7 +119,7 @@ class OfObjects(unittest.TestCase):
     def test_a_value_of_another_type_is_named_on_either_side(self) -> None:
         with self.assertRaisesRegex(TypeError, "`return` must be a whole number"):
             Shop(("return self.taken", "return 'many'")).call(*ORDER, "place", 2)
-        with self.assertRaisesRegex(Reject, "`answer` must be a text"):
+        with self.assertRaisesRegex(Reject, "`answer` must be a string"):
             Shop(("answer: int |", "answer: str |")).call(*ORDER, "place", 2)
 
     def test_an_error_of_the_asked_method_is_no_answer(self) -> None:

@@ -194,7 +194,7 @@ class Limits(unittest.TestCase):
             node = self.asked(too_little)
             node.answer(0, value=text)
             [(asked, reason)] = node.unread
-            self.assertRegex(f"{asked}: {reason}", "^shop/stock: the answer has 113 bytes")
+            self.assertRegex(f"{asked}: {reason}", "^shop/stock: the answer is 113 bytes long")
             self.assertEqual(log_of(node.answer(1, value="b")), [f"{reason},b"])
             self.assertEqual(node.stored_bytes("_questions"), 0)
 

@@ -184,11 +184,11 @@ class Schedules(unittest.TestCase):
             ("count: int) -> int", "count: int) -> str"),
             ("return self.taken", "return 'x' * 10_000"),
             ("list[int | Failed]", "list[str | Failed]"),
-            ("map(str, answers)", "'ok' if it else it.reason[:26] for it in answers"),
+            ("map(str, answers)", "'ok' if it else it.reason[:30] for it in answers"),
         )
         [line] = logged(shop.call(*ORDER, "place_all", [str(number) for number in range(900)]))
         fates = line.split(",")
-        self.assertEqual(set(fates), {"ok", "the answer has 10013 bytes"})
+        self.assertEqual(set(fates), {"ok", "the answer is 10013 bytes long"})
         self.assertEqual((len(fates), fates.count("ok"), shop.open(), shop.timeouts()), (900, 23, {}, []))
 
     def test_p8_a_continuation_that_fails_fits_its_message(self) -> None:

@@ -1,4 +1,7 @@
-"""Tests of the harness itself. tests/functions/programs/agreement.py compares its refusals with a node's."""
+"""Tests of the harness itself.
+
+tests/system/functions/programs/agreement.py compares its refusals with a node's.
+"""
 
 import itertools
 import json
@@ -56,7 +59,7 @@ class Messages(unittest.TestCase):
         harness = Harness(program(fill, *(ValueSpec(name, fogfun.BYTES) for name in "abc")))
         for name in "aba":
             harness.send("a/f", "x", name)
-        with self.assertRaisesRegex(ValueError, "the total of the states has 600.* the limit is 524288"):
+        with self.assertRaisesRegex(ValueError, "the total of the states is 600.* the limit is 524288"):
             harness.send("a/f", "x", "c")
 
     def test_only_a_function_of_another_namespace_may_be_elsewhere(self):
@@ -242,8 +245,12 @@ class Command(unittest.TestCase):
             ("in/a", "ON", "^the payload on `in/a` is not json: expected value"),
             ("log", "ON", "^the payload on `log` is not number: `ON` is not a decimal number$"),
             ("log", b"\xff", "^the payload on `log` is not text: it is not UTF-8$"),
-            ("in/a", "1" * 300_000, "^the record on `in/a` would be a dead letter: the payload has 300000 b"),
-            ("in/" + "a" * 200, "1", "^the record on `in/a+` would be a dead letter: the id has 200 bytes"),
+            ("in/a", "1" * 300_000, "^the record on `in/a` would be a dead letter: the payload is 300000 b"),
+            (
+                "in/" + "a" * 200,
+                "1",
+                "^the record on `in/a+` would be a dead letter: the id is 200 bytes long",
+            ),
         ]:
             with self.subTest(reason), self.assertRaisesRegex(ValueError, reason):
                 harness.publish(topic, payload, key="k")

@@ -1,4 +1,4 @@
-"""A method with `message_id` gets no repeat. tests/functions/rust/repeats.rs has the same cases."""
+"""A method with `message_id` gets no repeat. tests/system/functions/rust/repeats.rs has the same cases."""
 
 from __future__ import annotations
 

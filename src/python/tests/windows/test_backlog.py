@@ -384,7 +384,7 @@ class DowntimeTest(unittest.TestCase):
         self.assertEqual((len(effects.delayed), len(effects.cancelled)), (2, 2))
 
     def test_the_error_about_a_large_reply_names_a_remedy(self):
-        with self.assertRaisesRegex(ValueError, "the reply has .* Split the work"):
+        with self.assertRaisesRegex(ValueError, "the reply is .* Split the work"):
             run(Harness(load(CHARGER), start=START), ", ".join(["bill"] * 9000))
 
     def test_the_error_about_an_upload_says_how_many_windows_it_may_close(self):

@@ -306,9 +306,9 @@ fn a_slow_call_that_holds_up_no_other_caller_is_reported_after_30_seconds() {
 
 #[test]
 fn an_unfit_answer_fails_in_doubt_and_is_not_repeated() {
-    let wrong = QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer("it must be a text".to_owned()));
+    let wrong = QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer("it must be a string".to_owned()));
     for (end, words) in
-        [(wrong, "it must be a text"), (returned(&"a".repeat(BODY_BYTES_MAX)), "ask for less")]
+        [(wrong, "it must be a string"), (returned(&"a".repeat(BODY_BYTES_MAX)), "ask for less")]
     {
         let mut rig = rig("");
         let calls = rig.ask(&[("a", "1")]);
@@ -320,9 +320,9 @@ fn an_unfit_answer_fails_in_doubt_and_is_not_repeated() {
 
 #[test]
 fn an_unfit_answer_is_logged_and_a_good_one_does_not_clear_its_notice() {
-    let wrong = QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer("it must be a text".to_owned()));
+    let wrong = QuestionCallEnd::Verdict(FunctionVerdict::UnfitAnswer("it must be a string".to_owned()));
     for (end, words) in
-        [(wrong, "it must be a text"), (returned(&"a".repeat(BODY_BYTES_MAX)), "ask for less")]
+        [(wrong, "it must be a string"), (returned(&"a".repeat(BODY_BYTES_MAX)), "ask for less")]
     {
         let mut rig = rig("");
         let first = rig.ask(&[("a", "1"), ("b", "2")]);

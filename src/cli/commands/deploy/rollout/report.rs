@@ -226,7 +226,9 @@ fn describe_failures(failures: &[NewFailure], board: &BoardFacts) -> String {
                 let advice = format!("see `fogfun why {function_type} --on {}`", board.login);
                 format!("Calls of `{function_type}` fail in a new way: {}", cause.as_ref().unwrap_or(&advice))
             }
-            NewFailure::Output { name, cause } => format!("The output `{name}` fails in a new way: {cause}"),
+            NewFailure::Output { name, cause } => {
+                format!("The output `{name}` is failing with a new error: {cause}")
+            }
         });
     }
     lines.join("\n")

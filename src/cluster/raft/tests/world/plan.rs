@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A mistake that the checkers must find, named as in the schedules of docs/internals/protocols/replica.md.
+/// A mistake that the checkers must find, named as in the schedules of
+/// docs/internals/protocols/replication.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in super::super) enum Plant {
     AnswersBeforeSync,
