@@ -63,6 +63,7 @@ CASES = {
     "handler": Case("handlers", OF_HANDLERS, 4 * WINDOW, WINDOW),
     "object": Case("counter", "", 4 * WINDOW, WINDOW),
     "lone": Case("counter", "", 300, 1),
+    "relay": Case("relay", "", 4 * WINDOW, WINDOW),
     "house": Case("none", APP, 4 * DEVICES, DEVICES),
 }
 

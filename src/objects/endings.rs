@@ -315,7 +315,7 @@ fn send(context: &mut Context<'_>, ended: &Ended) -> Result {
     let limit = context.value_bytes_max();
     if ended::TYPENAME.len() + content.len() > limit {
         return Err(FunctionError::terminal(format!(
-            "this object cannot end, because it has {} bytes with its open questions and windows; the limit is \
+            "this object cannot end, because it takes {} bytes with its open questions and windows; the limit is \
              {limit}. Empty its large fields before `forget()`",
             content.len()
         )));

@@ -135,8 +135,11 @@ impl StoreStatus {
         let epochs = self.degraded.as_ref().map(LostEpochs::to_string);
         // The audit also finds the data that a restored snapshot is missing, so do not report it twice.
         let is_new = |text: &&String| self.lacks.as_ref().is_none_or(|lacks| !lacks.contains(*text));
-        let base =
-            self.damaged.as_ref().filter(is_new).map(|text| format!("the database is damaged: {text}"));
+        let base = self
+            .damaged
+            .as_ref()
+            .filter(is_new)
+            .map(|text| format!("the node's database is damaged: {text}"));
         let lost: Vec<String> = epochs.into_iter().chain(base).chain(self.lacks.clone()).collect();
         (!lost.is_empty()).then(|| lost.join("; "))
     }

@@ -8,7 +8,7 @@ pub(crate) enum TaskError {
     #[error(transparent)]
     Storage(#[from] BaseError),
     /// Storage returned a state's value, but the value cannot be decoded.
-    #[error("the database is damaged at {}", .key.escape_ascii())]
+    #[error("the node's database is damaged at {}", .key.escape_ascii())]
     UndecodableState { key: Vec<u8> },
     /// The task is invalid, or is not possible now.
     #[error("{0}")]

@@ -145,7 +145,8 @@ pub(crate) struct StateDelete {
     /// function type, namespace/name
     #[argh(positional)]
     pub(crate) function_type: String,
-    /// the id and a state's name, or just the name with --all-ids; without a name, all states are deleted
+    /// the id and optionally a state's name, or just the name with --all-ids; without a name, all their
+    /// states are deleted
     #[argh(positional)]
     pub(crate) names: Vec<String>,
     /// for all ids of the function type

@@ -233,7 +233,7 @@ pub(crate) enum AcceptError {
     LogOfMemberLost(PathBuf),
     #[error("the log is damaged; {}", advice_for_member(.0))]
     LogOfMemberDamaged(PathBuf),
-    #[error("the database is damaged; {}", advice_for_member(.0))]
+    #[error("the node's database is damaged; {}", advice_for_member(.0))]
     BaseOfMemberDamaged(PathBuf),
     #[error("{data}: cannot rebuild the database, which needs room for a second copy: {source}")]
     Rebuild { data: PathBuf, source: SalvageError },

@@ -73,14 +73,14 @@ mod tests {
         assert_eq!(kinds(None, None, false), [""; 0]);
         assert_eq!(kinds(Some(StoreFailure::DiskFull), Some("Full"), true), [FaultKind::DiskFull]);
         assert_eq!(kinds(Some(StoreFailure::ReadOnly), None, false), [FaultKind::ReadOnly]);
-        assert_eq!(kinds(None, Some("the database is full"), false), [FaultKind::BaseFull]);
+        assert_eq!(kinds(None, Some("the node's database is full"), false), [FaultKind::BaseFull]);
         assert_eq!(kinds(None, None, true), [FaultKind::DiskHangs]);
         let without_space = StoreStatus { is_disk_full_for_base: true, ..store(None) };
         assert_eq!(
-            faults_of(Some(&without_space), Some("the database is full"), false)[0].kind,
+            faults_of(Some(&without_space), Some("the node's database is full"), false)[0].kind,
             FaultKind::DiskFull
         );
         let damaged = StoreStatus { damaged: Some("a/f/1".to_owned()), ..store(None) };
-        assert_eq!(faults_of(Some(&damaged), None, false)[0].text, "the database is damaged: a/f/1");
+        assert_eq!(faults_of(Some(&damaged), None, false)[0].text, "the node's database is damaged: a/f/1");
     }
 }

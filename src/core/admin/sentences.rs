@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(cause_and_remedy("no module; install it", "; install it"), ("no module", "; install it"));
         assert_eq!(cause_and_remedy("signal: 11", "; install it"), ("signal: 11", ""));
         assert_eq!(damage("the base is damaged: a/f/1"), "a/f/1");
-        assert_eq!(damage("the database is damaged: a/f/1"), "a/f/1");
+        assert_eq!(damage("the node's database is damaged: a/f/1"), "a/f/1");
         assert_eq!(trial_and_rest("a/f: no endpoint"), ("a/f", ": no endpoint"));
         assert_eq!(without_trial_id("a/f/trial: no endpoint", "trial"), "a/f: no endpoint");
         assert_eq!(skip_cause("in/1: no number", Some("in/1")), "no number");

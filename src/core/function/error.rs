@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn the_error_behind_is_kept() {
         let error = FunctionError::from(BaseError::Failed("no disk".into()));
-        assert_eq!(error.to_string(), "the database failed: no disk");
+        assert_eq!(error.to_string(), "the node's database failed: no disk");
         assert!(error.source().unwrap().downcast_ref::<BaseError>().is_some());
         assert!(FunctionError::from("text").source().is_none());
     }

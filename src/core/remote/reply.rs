@@ -16,7 +16,8 @@
 //!   listed, egress records, state.
 //! - Repeats of `invocation_result` are merged. In frames, `fogfun.serve` sends one for each message.
 //! - After an error there are no effects.
-//! - An empty reply, or one with neither arm, has no effects. If it has both, the last one counts.
+//! - An empty reply, or one with neither arm, consumes the messages without effects. If it has both, the last
+//!   one counts.
 //! - A mutation without a type is DELETE. MODIFY takes the bytes, and ignores `has_value`.
 //! - Nothing is buffered. The bytes are scanned once per kind of effect, and the context bounds the effects.
 //! - Names from the reply are truncated in error messages.

@@ -66,15 +66,15 @@ pub type EntryVisitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BaseError {
-    #[error("the database is damaged: the value of key {key} fails its checksum")]
+    #[error("the node's database is damaged: the value of key {key} fails its checksum")]
     Damaged { key: String },
     /// The key group is damaged. Nothing can be read from it until the LMDB base is repaired.
-    #[error("the database is damaged: key group {group}: {why}")]
+    #[error("the node's database is damaged: key group {group}: {why}")]
     GroupDamaged { group: u16, why: String },
     /// LMDB's memory map or the disk is full. A transaction that only deletes may still fit.
-    #[error("the database is full: {text}")]
+    #[error("the node's database is full: {text}")]
     Full { text: String, is_disk_full: bool },
-    #[error("the database failed: {0}")]
+    #[error("the node's database failed: {0}")]
     Failed(String),
     /// The stored data is intact, but conflicts with the application's configuration, so the node cannot
     /// start.

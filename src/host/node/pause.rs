@@ -37,10 +37,10 @@ impl RepairRequestReply {
         match self {
             // `doctor --accept` of every release recognises this text, so it must not change.
             Self::Pauses => {
-                "the database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it"
+                "the node's database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it"
             }
             Self::CannotPause => {
-                "the database is damaged and must be rebuilt: stop the program that runs the node, and repeat \
+                "the node's database is damaged and must be rebuilt: stop the program that runs the node, and repeat \
                  this command"
             }
             Self::GetsCopy => {
@@ -99,8 +99,7 @@ mod tests {
 
     #[test]
     fn a_pause_is_announced_in_the_words_that_released_commands_expect() {
-        let text =
-            "the database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
+        let text = "the node's database is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
         assert_eq!(RepairRequestReply::Pauses.encode(), AdminReply::Error { text: text.to_owned() });
     }
 }

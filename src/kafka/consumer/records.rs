@@ -47,7 +47,7 @@ pub(super) fn accept(
         Some(format!("the record was not kept: its value is {size}"))
     } else if metadata_bytes > METADATA_BYTES_MAX || record.headers().nth(HEADERS_MAX).is_some() {
         Some(format!(
-            "the record was not kept: its key and headers have {metadata_bytes} bytes; the limit is \
+            "the record was not kept: its key and headers total {metadata_bytes} bytes; the limit is \
              {METADATA_BYTES_MAX}, in at most {HEADERS_MAX} headers"
         ))
     } else {

@@ -1,9 +1,9 @@
 //! Maintains a session's subscriptions: unsubscribes from filters that are no longer configured, and
 //! subscribes to all others on each connection.
 //!
-//! A broker may keep a session but forget its subscriptions. Mosquitto forgets shared ones at each restart,
-//! and new ones if it crashes before its next save. CONNACK does not report this, so the session trusts a
-//! subscription only after a SUBACK on the current connection.
+//! A broker may keep a session but forget its subscriptions. Mosquitto 2.0.11 forgets shared ones at each
+//! restart, and new ones if it crashes before its next save. CONNACK does not report this, so the session
+//! trusts a subscription only after a SUBACK on the current connection.
 //!
 //! **Retained records** arrive in response to a SUBSCRIBE, with the RETAIN flag. They are applied for a new
 //! subscription, but not for a repeated one. Under MQTT 5 the session asks the broker not to resend them

@@ -27,7 +27,7 @@ fn a_slow_python_is_named_once_for_many_records() {
     await_duration(&stage, "debug: functions: a call to home/counter took ", 50);
     let log = stage.node.log();
     assert!(log.contains("debug: program: starting `"), "{log}");
-    assert!(!log.contains("debug: memory:") && !log.contains("debug: intake:"), "{log}");
+    assert!(!log.contains("debug: memory:") && !log.contains("debug: input:"), "{log}");
 
     // Within each ten seconds, a further line needs twice the time of the one before.
     let lines = log.matches("a call to home/counter").count() as u64;

@@ -199,7 +199,7 @@ fn a_key_that_storage_changed_is_told_until_accepted() {
     fold(&node);
     let (status, code) = node.status();
     let degraded = status["node"]["degraded"].as_str().unwrap_or_default();
-    assert!(code == Some(4) && degraded.starts_with("the database is damaged"), "{status}");
+    assert!(code == Some(4) && degraded.starts_with("the node's database is damaged"), "{status}");
     assert!(status["node"]["events"]["base-damaged"].is_u64(), "{status}");
     node.stop();
     answer(&node, &["doctor", "--accept"]);

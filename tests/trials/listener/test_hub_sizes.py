@@ -13,6 +13,7 @@ spec:
   port: ${PORT}
   tls: {port: "${TLS_PORT}", certificateFile: server.pem, keyFile: server.key}
   usersFile: users
+  accessFile: access
   sites:
     sessions: [{clientId: "%u-trial-hub", topics: ["down/%u"]}]
 """
@@ -30,6 +31,7 @@ def seconds_until(hub: Node, words: str, pause: float) -> float:
 def test_a_hub_holds_its_sites(bed: Bed, fogfun: str, board: str, count: int, has_tls: bool) -> None:
     authority = Authority(bed, "localhost")
     tls = authority.context() if has_tls else None
+    bed.write("access", "pattern write up/%u\npattern read down/%u\n")
     bed.write("users", lines_of_users(names(count)))
     hub = Node(
         bed, fogfun, "hub", bed.write("hub.yaml", MODULE), "--board", board, ports=["PORT", "TLS_PORT"]

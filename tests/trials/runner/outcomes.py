@@ -67,6 +67,13 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker(pytest.mark.skip(reason="it has passed with these sources"))
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup():
+    # The trial's output begins below its name.
+    if IN_NAMESPACES not in os.environ:
+        print()
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
     report = yield

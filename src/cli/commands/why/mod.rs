@@ -27,7 +27,7 @@ pub(crate) fn why(arguments: Why) -> Result<Exit, Failure> {
 
     if is_search && let Some(word) = function_type.as_ref().filter(|word| !word.contains('/')) {
         return Err(Failure::usage(format!(
-            "`{word}` is not a function type such as home/door; if a time or a string contains a space, put it \
+            "`{word}` is not a function type such as home/door; if a time or a search term has a space, put it \
              in quotes"
         )));
     }

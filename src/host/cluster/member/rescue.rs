@@ -84,7 +84,7 @@ pub fn fetch_base(
 pub(super) fn find_source(links: &mut PeerLinks, own: BoardId, about: PeerInfo) -> Result<u64, FetchError> {
     let needed = about.folded;
     let row = PeerInfo {
-        obstacles: Some(vec![BoardFault::new(FaultKind::Damaged, "the database is unreadable")]),
+        obstacles: Some(vec![BoardFault::new(FaultKind::Damaged, "the node's database is unreadable")]),
         ..about
     };
     let mut table = GossipTable::new(now(), BoardId(links.board()), 0, row);

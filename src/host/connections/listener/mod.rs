@@ -164,9 +164,9 @@ impl ConnectorDriver for ListenerSockets {
         };
         let with_web_socket = match self.config.web_socket.as_ref().map(|it| it.port) {
             None => String::new(),
-            Some(None) => ", including over WebSocket".to_owned(),
+            Some(None) => ", and over WebSocket".to_owned(),
             Some(Some(port)) => {
-                format!(", including over WebSocket, both on the MQTT port and on port {port}")
+                format!(", and over WebSocket on the MQTT port and on port {port}")
             }
         };
         log::info!("listening for MQTT clients on {}{with_tls}{with_web_socket}", self.config.addresses()[0]);

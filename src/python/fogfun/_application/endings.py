@@ -311,7 +311,7 @@ def _send(context: CallContext, ended: Ended) -> None:
     content = ended.encode()
     if context.limits and len(ENDED_TYPE) + len(content) > context.limits.value_bytes:
         raise Reject(
-            f"this object cannot end, because it has {len(content)} bytes with its open questions and"
+            f"this object cannot end, because it takes {len(content)} bytes with its open questions and"
             f" windows; the limit is {context.limits.value_bytes}. Empty its large fields before `forget()`"
         )
     own = context.address
