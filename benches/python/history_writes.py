@@ -36,20 +36,12 @@ def main() -> None:
     os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
 
     one_field = pages.block("histories.md", "Histories and models", "python", 1)
-    two_fields = apply(pages.block("histories.md", "Spare the card", "diff", 1), one_field)
+    two_fields = pages.apply_diff(pages.block("histories.md", "Spare the card", "diff", 1), one_field)
     print("| the guide's code | for a reading | a day |\n|---|---|---|")
     for name, code in [("one field", one_field), ("two fields", two_fields)]:
         written = measure(code, arguments)
         daily = written * MACHINES * READINGS_A_SECOND * DAY_SECONDS
         print(f"| {name} | {written / 1e3:.1f} kB | {daily / 1e9:.0f} GB |", flush=True)
-
-
-def apply(diff: str, code: str) -> str:
-    lines = diff.splitlines(keepends=True)
-    old = "".join(line[1:] for line in lines if not line.startswith("+"))
-    new = "".join(line[1:] for line in lines if not line.startswith("-"))
-    assert old in code, "the page's diff does not fit its code"
-    return code.replace(old, new)
 
 
 def measure(code: str, arguments: argparse.Namespace) -> float:

@@ -38,7 +38,8 @@ def code_for_server(heading: str) -> str:
 
 
 def code_with_lookup_at_server(heading: str) -> str:
-    code = with_section(code_for_server(heading), "A monthly report")
+    # The report is for SQLite, but the lookup's imports continue from its imports.
+    code = with_diff(code_for_server(heading), "A monthly report", 1)
     code = with_section(code, LOOKUP)
     return insert_before(code, "class Billing(", pages.block(PAGE, LOOKUP, "py", 1))
 
@@ -62,13 +63,11 @@ def try_new_customers(garage: Garage, run_sql: Callable[[str], object]) -> None:
 
 def with_section(code: str, heading: str) -> str:
     """Applies both `diff` blocks of this section of the page: the one for the imports, and the code."""
-    for number in (1, 2):
-        lines = pages.block(PAGE, heading, "diff", number).splitlines(keepends=True)
-        old = "".join(line[1:] for line in lines if not line.startswith("+"))
-        new = "".join(line[1:] for line in lines if not line.startswith("-"))
-        assert old in code, f"the page's code lacks {old}"
-        code = code.replace(old, new)
-    return code
+    return with_diff(with_diff(code, heading, 1), heading, 2)
+
+
+def with_diff(code: str, heading: str, number: int) -> str:
+    return pages.apply_diff(pages.block(PAGE, heading, "diff", number), code)
 
 
 def insert_before(code: str, place: str, lines: str) -> str:

@@ -58,7 +58,11 @@ def cross(what: str, hub: Connection, site: Node, sizes: list[int], padding: int
     with ThreadPoolExecutor() as pool:
         arrived = pool.submit(lambda: [int(hub.receive()[1]) for _ in sizes])
         while not arrived.done():
-            headlines.add(site.ask("status").splitlines()[0])
+            status = site.ask("status")
+            headline = status.splitlines()[0]
+            if "need" in headline and headline not in headlines:
+                print(status, flush=True)
+            headlines.add(headline)
             time.sleep(2)
     assert arrived.result() == list(range(len(sizes)))
     assert not any(headline.startswith("Stalled") for headline in headlines), headlines

@@ -32,3 +32,12 @@ def block(page: str, heading: str, language: str, number: int) -> str:
     blocks = re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     assert number <= len(blocks), f'{page} has no block {number} under "{heading}"'
     return blocks[number - 1]
+
+
+def apply_diff(diff: str, code: str) -> str:
+    """Applies a `diff` block of a page, whose lines are adjacent in the code."""
+    lines = diff.splitlines(keepends=True)
+    old = "".join(line[1:] for line in lines if not line.startswith("+"))
+    new = "".join(line[1:] for line in lines if not line.startswith("-"))
+    assert old in code, f"the page's code lacks {old}"
+    return code.replace(old, new)
