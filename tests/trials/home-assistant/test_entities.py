@@ -12,7 +12,7 @@ import pages
 import pytest
 from mosquitto_broker import Mosquitto
 from neighbours import HEALTH_CHECK, HomeAssistant
-from processes import Node, claim, kill, until
+from processes import PATIENCE_SECONDS, Node, claim, kill, until
 from runner.shell import ROOT
 
 pytestmark = [pytest.mark.home_assistant, pytest.mark.needs("mosquitto", "mosquitto-clients")]
@@ -141,7 +141,13 @@ def house(bed, fogfun) -> House:
 
 @pytest.fixture
 def user(bed, installation, house) -> HomeAssistant:
-    return HomeAssistant(bed, installation, house.broker.port)
+    """Waits for Home Assistant's birth message, which would make a node announce its entities again."""
+    birth = bed.start("birth", *house.broker.command("mosquitto_sub", "-C", 1, "-t", "homeassistant/status"))
+    until("the trial has subscribed", lambda: "homeassistant/status" in house.broker.log())
+
+    user = HomeAssistant(bed, installation, house.broker.port)
+    assert birth.wait(PATIENCE_SECONDS) == 0
+    return user
 
 
 def test_the_thermostat_shows_its_devices_and_moves_to_the_listener(bed, house, user, thermostat):

@@ -74,7 +74,7 @@ def trace_node(bed, mosquitto, program, *, workers):
         os.kill(node, signal.SIGTERM)
 
     assert strace.wait(PATIENCE_SECONDS) == 0, "the node does not stop cleanly"
-    return set(re.findall(r"^\d* *(?:<\.\.\. )?([a-z_0-9]+)[( ]", trace.read_text(), re.MULTILINE))
+    return set(re.findall(r"^\d+ +(?:<\.\.\. )?([a-z_0-9]+)[( ]", trace.read_text(), re.MULTILINE))
 
 
 def allowed_calls():

@@ -1,5 +1,6 @@
 """The programs and servers that the trials share. Each program is built when a trial first needs it."""
 
+import gc
 import os
 import resource
 import sys
@@ -54,6 +55,9 @@ def bed(request):
         yield bed
         if request.node.stash.get(HAS_FAILED, False):
             bed.print_logs()
+
+    # The next trial runs in the same process, and may need as many sockets as this one has left behind.
+    gc.collect()
     resource.setrlimit(resource.RLIMIT_NOFILE, files_max)
 
 
