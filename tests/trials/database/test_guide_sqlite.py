@@ -216,7 +216,6 @@ def try_later_rows(garage: Garage, _: Card) -> None:
 @isolated
 def test_the_guides_code_for_sqlite(bed: Bed, fogfun: str, trial) -> None:
     use_zone_other_than_utc()
-    bed.run("ip", "link", "set", "lo", "up").check_returncode()
 
     code = insert_before(code_for_sqlite(), "        self.book(", REJECT_WHILE_BROKEN)
     code = with_section(code, "A monthly report")

@@ -55,7 +55,6 @@ def rabbitmq_4(bed: Bed) -> None:
 @pytest.mark.usefixtures("rabbitmq_4")
 @isolated
 def test_a_forbidden_result_does_not_stop_other_outputs(bed: Bed, fogfun: str) -> None:
-    bed.run("ip", "link", "set", "lo", "up").check_returncode()
     start_broker(bed)
     device = until("the broker admits a client", log_in, transient=(OSError,), pause=1)
     device.subscribe("pump/#", 1)

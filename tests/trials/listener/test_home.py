@@ -217,7 +217,6 @@ class Home:
 @pytest.mark.needs("mosquitto", "mosquitto-clients", "openssl", "iproute2")
 @pytest.mark.namespaces("--net", "--map-root-user")
 def test_the_listener_can_be_the_only_broker_of_a_home(bed, counting):
-    bed.run("ip", "link", "set", "lo", "up").check_returncode()
     home = Home(bed, counting)
     home.check_passwords()
     home.check_tls_versions()

@@ -81,9 +81,8 @@ def shows_password(boards, tls):
 @pytest.mark.needs("mosquitto", "openssl", "iproute2")
 @pytest.mark.namespaces("--net", "--map-root-user")
 def test_a_standby_relays_tls_without_decrypting_it(bed, counting):
-    # This fails outside a new namespace, where loopback is up already and has the packets of other programs.
-    assert not subprocess.check_output(["ip", "link", "show", "up"]), "the network namespace is not new"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    interfaces = subprocess.check_output(["ip", "-oneline", "link", "show", "up"]).splitlines()
+    assert len(interfaces) == 1, "the network namespace is not new"
     authority = Authority(bed)
     bed.run("mosquitto_passwd", "-c", "-b", "users", *LOGIN).check_returncode()
     keys = "'${PLAIN}', usersFile: users, " + tls_key("'${TLS}'")

@@ -127,7 +127,6 @@ def check_standbys(bed, program):
 @pytest.mark.needs("chromium", "mosquitto-clients", "openssl", "iproute2")
 @pytest.mark.namespaces("--net", "--map-root-user", *OWN_PROCESSES)
 def test_clients_over_web_socket_keep_exact_books(bed, counting, node_modules):
-    bed.run("ip", "link", "set", "lo", "up").check_returncode()
     os.environ["CHROMIUM"] = shutil.which("chromium")
     Authority(bed)
     pages = node_modules / "mqtt/dist"

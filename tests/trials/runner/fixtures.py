@@ -18,7 +18,6 @@ from .shell import ROOT, TARGET, prepare
 
 LAST_RELEASE = "9552750"
 RELEASE_0_1_2 = "da97ada"
-HAS_FAILED = pytest.StashKey[bool]()
 
 
 class Version(NamedTuple):
@@ -37,12 +36,24 @@ def pytest_addoption(parser):
     parser.addoption("--fogfun", type=os.path.abspath, help="try this binary instead of building one")
 
 
-def pytest_exception_interact(node):
-    node.stash[HAS_FAILED] = True
+def pytest_configure(config):
+    if config.option.fogfun and not os.path.isfile(config.option.fogfun):
+        raise pytest.UsageError(f"--fogfun: there is no file {config.option.fogfun}")
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call(item):
+    """Adds the end of each log to the output of a trial that fails."""
+    try:
+        return (yield)
+    except (Exception, pytest.fail.Exception):
+        if "bed" in item.funcargs:
+            item.funcargs["bed"].print_logs()
+        raise
 
 
 @pytest.fixture
-def bed(request):
+def bed():
     """A directory whose processes end with the trial. Their `python3` has the SDK and this `fogfun`."""
     variables = {
         "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"]),
@@ -53,8 +64,6 @@ def bed(request):
 
     with mock.patch.dict(os.environ, variables), Bed() as bed:
         yield bed
-        if request.node.stash.get(HAS_FAILED, False):
-            bed.print_logs()
 
     # The next trial runs in the same process, and may need as many sockets as this one has left behind.
     gc.collect()

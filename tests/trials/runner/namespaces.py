@@ -23,6 +23,9 @@ def unshare_command(item) -> list[str] | None:
 
 
 def pytest_runtest_setup(item):
+    if IN_NAMESPACES in os.environ and "--net" in item.get_closest_marker("namespaces").args:
+        subprocess.run(["env", "PATH=/usr/sbin:/usr/bin:/sbin", "ip", "link", "set", "lo", "up"], check=True)
+
     if command := unshare_command(item):
         probe = subprocess.run([*command, "true"], capture_output=True, text=True, check=False)
         if probe.returncode:
@@ -35,7 +38,7 @@ def pytest_pyfunc_call(pyfuncitem):
         return None
 
     config = pyfuncitem.config
-    options = [f"--config-file={config.inipath}", "--verbosity=-1", "-rN", "--timeout=0"]
+    options = [f"--config-file={config.inipath}", "--verbosity=-2", "--timeout=0"]
     if config.option.short:
         options.append("--short")
     if config.option.fogfun:

@@ -23,6 +23,9 @@ def pytest_addoption(parser):
 def pytest_sessionstart(session):
     # A run that is stopped from outside cleans up, as after Ctrl-C.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, signal.default_int_handler)
+
     if IN_NAMESPACES not in os.environ:
         session.config.stash[VERSION] = describe_sources(session.config)
 
@@ -31,8 +34,9 @@ def describe_sources(config) -> str:
     """Returns the commit, and whatever else can change an outcome."""
     words = [git("rev-parse", "HEAD").decode().strip()]
 
-    new_files = git("ls-files", "--others", "--exclude-standard", "-z").split(b"\0")[:-1]
-    changes = git("diff", "HEAD") + b"".join((ROOT / os.fsdecode(name)).read_bytes() for name in new_files)
+    new_names = git("ls-files", "--others", "--exclude-standard", "-z").split(b"\0")[:-1]
+    new_files = [ROOT / os.fsdecode(name) for name in new_names]
+    changes = git("diff", "HEAD") + b"".join(file.read_bytes() for file in new_files if file.is_file())
     if changes:
         words.append(f"changed-{digest(changes)}")
 
@@ -81,7 +85,7 @@ def pytest_runtest_makereport(item):
         return report
 
     if report.when == "call" and report.passed:
-        if reasons := SKIP_LINE.findall(report.capstdout):
+        if reasons := SKIP_LINE.findall(f"{report.capstdout}\n{report.capstderr}"):
             report.outcome = "skipped"
             report.longrepr = (str(item.path), item.location[1] + 1, "; ".join(dict.fromkeys(reasons)))
         item.stash[HAS_PASSED] = report.passed

@@ -15,8 +15,10 @@ TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 
 # This variable is set if the trial has started itself again in namespaces.
 IN_NAMESPACES = "FOGFUN_TRIAL_IN_NAMESPACES"
-# Scripts and Rust tests print such a line for what they cannot run, and then end without an error.
-SKIP_LINE = re.compile(r"^(?:!!! )?SKIPPED: (.*)", re.MULTILINE)
+# Scripts, Rust tests and pytest print such a line for what they cannot run, and then end without an error.
+SKIP_LINE = re.compile(r"^(?:!!! )?SKIPPED(?: \[1\] \S+)?: (.*)", re.MULTILINE)
+# How long an interrupted command may take to remove what it has made.
+CLEANUP_SECONDS = 120
 
 
 def run(*command: str) -> str:
@@ -30,15 +32,23 @@ def run(*command: str) -> str:
                 print(line, end="", flush=True)
                 lines.append(line)
         except BaseException:
-            # A time limit or Ctrl-C has ended the trial. Scripts remove what they have made at this signal.
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGINT)
-            process.communicate()
+            # A time limit or Ctrl-C has ended the trial.
+            stop(process)
             raise
 
     if process.returncode:
-        pytest.fail(f"exit code {process.returncode} after:\n{''.join(lines[-30:])}")
+        cause = lines[-1].strip() if lines else ""
+        pytest.fail(f"{cause} (exit code {process.returncode})\n\n{''.join(lines[-30:])}")
     return "".join(lines)
+
+
+def stop(process: subprocess.Popen) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGTERM)
+        try:
+            process.communicate(timeout=CLEANUP_SECONDS)
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGKILL)
 
 
 def bash(line: str) -> str:
