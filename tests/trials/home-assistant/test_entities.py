@@ -4,6 +4,7 @@ The applications are examples/thermostat and the recipes of the guide. They run 
 some then move to their listener with their data.
 """
 
+import contextlib
 import os
 import re
 import signal
@@ -12,7 +13,7 @@ import pages
 import pytest
 from mosquitto_broker import Mosquitto
 from neighbours import HEALTH_CHECK, HomeAssistant
-from processes import PATIENCE_SECONDS, Node, claim, kill, until
+from processes import Node, claim, kill, until
 from runner.shell import ROOT
 
 pytestmark = [pytest.mark.home_assistant, pytest.mark.needs("mosquitto", "mosquitto-clients")]
@@ -124,6 +125,22 @@ class House:
         self.start()
         until("the node listens", lambda: self.broker.try_to_publish("ready", [1], qos=1))
 
+    @contextlib.contextmanager
+    def awaiting_birth(self):
+        """Waits for a birth message after the block, because a later one would announce each entity again."""
+
+        def is_subscribed():
+            self.publish("ready", "subscribed")
+            return "subscribed" in log.read_text()
+
+        log = self.bed.write("birth.log", "")
+        command = self.broker.command("mosquitto_sub", "-t", "homeassistant/status", "-t", "ready")
+        subscriber = self.bed.start("birth", *command)
+        until("the trial has subscribed", is_subscribed)
+        yield
+        until("Home Assistant is online", lambda: "online" in log.read_text())
+        kill(subscriber)
+
     def publish(self, topic, payload, *options):
         self.broker.publish(topic, [payload], *options, qos=1)
 
@@ -141,13 +158,8 @@ def house(bed, fogfun) -> House:
 
 @pytest.fixture
 def user(bed, installation, house) -> HomeAssistant:
-    """Waits for Home Assistant's birth message, which would make a node announce its entities again."""
-    birth = bed.start("birth", *house.broker.command("mosquitto_sub", "-C", 1, "-t", "homeassistant/status"))
-    until("the trial has subscribed", lambda: "homeassistant/status" in house.broker.log())
-
-    user = HomeAssistant(bed, installation, house.broker.port)
-    assert birth.wait(PATIENCE_SECONDS) == 0
-    return user
+    with house.awaiting_birth():
+        return HomeAssistant(bed, installation, house.broker.port)
 
 
 def test_the_thermostat_shows_its_devices_and_moves_to_the_listener(bed, house, user, thermostat):
@@ -271,7 +283,11 @@ def test_a_number_is_an_input_and_returns_after_it_was_deleted(bed, house, user)
 
     house.node.kill()
     bed.write("module.yaml", PYTHON_APP)
+    user.process.send_signal(signal.SIGSTOP)
     house.move_to_listener()
+    with house.awaiting_birth():
+        user.process.send_signal(signal.SIGCONT)
+
     house.publish("zigbee2mqtt/study/sensor", '{"temperature":21}')
     user("shows number.study_target 20 °C - study")
     user("call set_value number.study_target 19.5")

@@ -18,6 +18,8 @@ pytestmark = pytest.mark.large
 
 # As much as the `memory_bytes` of the board `server`. The page cache counts too.
 CAP_BYTES = 1024 * 1024 * 1024
+# The backlog takes a minute of CPU time, of which a busy machine gives little.
+BACKLOG_SECONDS = 1_200
 SELLERS = [f"seller-{number}" for number in range(4)]
 ENDPOINT = """
 kind: io.statefun.endpoints.v2/http
@@ -94,7 +96,7 @@ class Application:
         return [worker["messages_waiting"] for worker in self.status().get("workers", [])]
 
     def check_books(self):
-        until("no message waits", lambda: self.waiting() == [0], pause=0.5)
+        until("no message waits", lambda: self.waiting() == [0], seconds=BACKLOG_SECONDS, pause=0.5)
         assert self.status()["workers"][0]["dead_letters"] == 0, serving(self.nodes).ask("dlq", "list")
         orders = {seller: self.sent["shop/dashboard", seller] for seller in SELLERS}
         for function in ["shop/dashboard", *large_shop.STEPS]:
