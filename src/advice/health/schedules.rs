@@ -8,7 +8,7 @@ pub(super) fn check_schedules(status: &Status) -> Vec<Problem> {
             format!("The clock is not set, so time-of-day schedules such as `{}` do not fire", schedule.name);
         let advice = "They fire once a time server has set the clock. If the clock is right without a time \
             server, add `clock: trusted` to the schedules. docs/reference/schedules.md#the-clock shows how, \
-            for module.yaml and for classes in Python or Rust.";
+            for a module and for classes in Python or Rust.";
         Problem::new(AlarmKind::ClockNotSet, text, advice)
     });
     let ahead = status.schedules().find_map(|schedule| {
