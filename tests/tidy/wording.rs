@@ -1,6 +1,6 @@
 //! Checks that the manual and the product's messages use one word for each thing.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{code_of, files_under, is_word, prose_of, read, root};
 
@@ -42,7 +42,7 @@ fn the_products_messages_use_the_usual_words() {
     let sources = ["rs", "py", "js"].into_iter().flat_map(|ending| files_under(&root().join("src"), ending));
 
     let mut wrong = Vec::new();
-    for path in sources.filter(is_product) {
+    for path in sources.filter(|path| is_product(path)) {
         let code = without_comments(&path);
         // A literal without a space is a name.
         let sentences = code.lines().flat_map(literals_in).filter(|literal| literal.contains(' '));
@@ -58,7 +58,7 @@ fn the_check_finds_phrases_outside_of_code() {
     assert_eq!(count("`the base` of {texts} is a text file, also known as [a link](#intake)."), 0);
 }
 
-fn is_product(path: &PathBuf) -> bool {
+fn is_product(path: &Path) -> bool {
     let path = path.strip_prefix(root()).unwrap();
     let is_in_tests = path.iter().any(|part| part == "tests" || part == "fake" || part == "sim");
     !is_in_tests && !path.to_string_lossy().ends_with("tests.rs")

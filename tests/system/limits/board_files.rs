@@ -48,7 +48,7 @@ fn a_first_start_works_with_pages_of_16_and_64_kibibytes() {
 fn a_map_that_finds_no_address_space_is_halved() {
     let Some(rig) = Rig::start("") else { return };
     let rig = start_anew(rig, &["prlimit", "--as=6000000000"]);
-    assert!(rig.node.log().contains("no address space for a base of"), "{}", rig.node.log_tail());
+    assert!(rig.node.log().contains("no address space for a database of"), "{}", rig.node.log_tail());
     assert_base_grows(rig);
 }
 
