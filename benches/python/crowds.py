@@ -16,12 +16,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
 from load import PUBLISH, packet, text
-from processes import Bed, until
+from processes import Bed, figure_of, until
 
 CODE = """import os, time
 from fogfun import App, Function, on, on_schedule
@@ -169,7 +168,7 @@ class Home:
         return self.status()["workers"][0]
 
     def own_bytes(self) -> int:
-        return 1024 * int(Path(f"/proc/{self.pid}/status").read_text().partition("RssAnon:")[2].split()[0])
+        return figure_of(self.pid, "status", "RssAnon")
 
 
 if __name__ == "__main__":

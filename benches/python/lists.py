@@ -16,11 +16,10 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
 from load import PUBLISH, packet, text
-from processes import Bed, until
+from processes import Bed, figure_of, until
 
 CODE = """from fogfun import App, Failed, Found, Function, on, on_request
 
@@ -162,7 +161,7 @@ class Club:
             answer = fetch(self.page_port, "GET", f"{path}&after={answer['next']}", {"fogfun-key": key})
 
     def own_bytes(self) -> int:
-        return 1024 * int(Path(f"/proc/{self.pid}/status").read_text().partition("RssAnon:")[2].split()[0])
+        return figure_of(self.pid, "status", "RssAnon")
 
 
 def fetch(port: int, method: str, path: str, headers: dict[str, str]) -> dict[str, object]:
