@@ -512,6 +512,10 @@ impl Connector for MqttConnector {
         self.session.outbox_entries() as u64
     }
 
+    fn last_slow_transfer(&self) -> Option<Instant> {
+        self.session.last_slow_transfer()
+    }
+
     fn room(&self) -> Option<usize> {
         results::room(&self.config, self.unsent())
     }

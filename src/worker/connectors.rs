@@ -769,6 +769,7 @@ impl ConnectorSlot {
                 in_backlog: self.backlog.records(),
                 at_peer: connector.questions_at_peer(),
             };
+            self.outflow.observe_transfer(connector.last_slow_transfer());
             let left = self.outflow.observe(now, counts);
             self.outcomes.count(now, left);
         }

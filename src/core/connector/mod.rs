@@ -422,6 +422,11 @@ pub trait Connector {
         0
     }
 
+    /// When bytes last crossed a slow link to the peer. On such a link, no record may finish for minutes.
+    fn last_slow_transfer(&self) -> Option<Instant> {
+        None
+    }
+
     /// The number of records added to the outbox since the oldest waiting record, including that record. Only
     /// an outbox whose records can overtake each other needs to implement this.
     fn records_since_oldest(&self) -> u64 {

@@ -17,12 +17,16 @@ pub struct QueueTrend {
     past: VecDeque<PeriodLengths>,
     /// The interval of a rate limit that lets items leave so rarely that a constant length says nothing.
     long_pause: Option<Duration>,
+    /// When bytes of the items last crossed a slow link.
+    transferred_at: Option<Instant>,
 }
 
 /// What is known about a queue since it was last empty.
 #[derive(Clone, Copy, Debug)]
 struct QueueHistory {
     began: Instant,
+    /// When the length last changed.
+    changed_at: Instant,
     period: PeriodLengths,
     peak: PeakLength,
     /// Until this time the queue is between two bursts, so it does not catch up by becoming shorter.
@@ -50,11 +54,16 @@ impl QueueTrend {
         let new = PeriodLengths { begin: now, shortest: length, last: length };
         let first = || QueueHistory {
             began: now,
+            changed_at: now,
             period: new,
             peak: PeakLength::new(now, length),
             next_burst_by: now,
         };
-        let QueueHistory { began, period, peak, next_burst_by } = self.current.get_or_insert_with(first);
+        let QueueHistory { began, changed_at, period, peak, next_burst_by } =
+            self.current.get_or_insert_with(first);
+        if length != period.last {
+            *changed_at = now;
+        }
         if let Some(expected_by) = peak.observe(now, period.last, length)
             && now >= *began + BURST_TIME
         {
@@ -69,6 +78,13 @@ impl QueueTrend {
         while self.past.get(1).is_some_and(|next| next.begin + LATE_AFTER <= now) {
             self.past.pop_front();
         }
+    }
+
+    /// Notes when bytes of the items last crossed a slow link. A queue of constant length then catches up,
+    /// although no item has left it yet.
+    #[inline]
+    pub fn observe_transfer(&mut self, at: Option<Instant>) {
+        self.transferred_at = at;
     }
 
     /// Discards the history, so that the queue cannot count as behind for a minute after its next
@@ -87,7 +103,8 @@ impl QueueTrend {
     /// Whether the queue is falling behind: its oldest item, which arrived at `oldest`, has waited for a
     /// minute, and the queue has not become shorter, or grows from burst to burst.
     pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
-        let Some(QueueHistory { began, period: current, peak, next_burst_by }) = self.current else {
+        let Some(QueueHistory { began, changed_at, period: current, peak, next_burst_by }) = self.current
+        else {
             return false;
         };
         let from = began.max(oldest);
@@ -104,6 +121,9 @@ impl QueueTrend {
         // Picks the earlier time with whose queue length to compare: a minute ago, but not within the first
         // half minute of the wait, in which a burst may still be arriving.
         let then = (now - LATE_AFTER).max(from + BURST_TIME);
+        if changed_at <= then && self.transferred_at > Some(then) {
+            return false;
+        }
         let periods = self.past.iter().chain([&current]);
         let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
         let length_then = if then < period.begin + PERIOD { period.shortest } else { period.last };
@@ -177,6 +197,24 @@ mod tests {
     fn a_backlog_that_stops_draining_is_behind_a_minute_later() {
         assert!(!is_behind_at(150, 1, |second| 200 - second.min(100)));
         assert!(is_behind_at(160, 1, |second| 200 - second.min(100)));
+    }
+
+    #[test]
+    fn a_transfer_on_a_slow_link_excuses_only_a_constant_length() {
+        let is_behind = |end: u64, transfer_end: u64, length: fn(u64) -> u64| {
+            let mut trend = QueueTrend::default();
+            for second in 0..=end {
+                trend.observe(Instant::from_secs(second), length(second));
+                trend.observe_transfer(Some(Instant::from_secs(second.min(transfer_end))));
+            }
+            trend.is_behind(Instant::from_secs(end), Instant::MIN)
+        };
+
+        assert!((0..300).all(|end| !is_behind(end, 300, |second| 1 + 100 * second.min(10))));
+        assert!(!is_behind(159, 100, |_| 2));
+        assert!(is_behind(160, 100, |_| 2), "the link has carried nothing for a minute");
+        assert!((60..300).all(|end| is_behind(end, 300, |second| 1 + second / 20)), "the queue grows");
+        assert!(is_behind(200, 300, |second| 500 + second % 2), "as many arrive as leave");
     }
 
     #[test]

@@ -242,8 +242,7 @@ impl Session {
             }
             ConnectorInput::Moved { connection } => {
                 if self.connection() == Some(connection) {
-                    self.liveness.on_bytes_moved(now);
-                    self.liveness.on_records_moved(now);
+                    self.liveness.on_slow_transfer(now);
                 }
             }
             ConnectorInput::Disconnected { connection, cause } => {
@@ -504,6 +503,11 @@ impl Session {
     /// while another client uses this client id, because that client gets them.
     pub fn awaits_queue(&self) -> bool {
         self.catch_up.is_awaited() && !self.takeovers.has_given_way
+    }
+
+    /// When bytes last crossed a slow link to the broker.
+    pub fn last_slow_transfer(&self) -> Option<Instant> {
+        self.liveness.last_slow_transfer()
     }
 
     pub fn status(&self) -> ConnectorStatus {

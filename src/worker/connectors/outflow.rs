@@ -61,6 +61,10 @@ impl OutflowMonitor {
         left
     }
 
+    pub(super) fn observe_transfer(&mut self, at: Option<Instant>) {
+        self.trend.observe_transfer(at);
+    }
+
     /// Reports how many results wait at the egress, and since when. `since_oldest` counts the results since
     /// the oldest one in the outbox; it gives a higher age if later results have overtaken that one.
     pub(super) fn status(&self, now: Instant, queue: (QueueKind, &str), since_oldest: u64) -> QueueStatus {

@@ -1,4 +1,4 @@
-"""One end of the link in slow.py. With the variable SITE it is the site, and without it the hub."""
+"""One end of the link in test_slow.py. With the variable SITE it is the site, and without it the hub."""
 
 import os
 

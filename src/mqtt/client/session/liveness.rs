@@ -31,6 +31,8 @@ pub(super) struct Liveness {
     /// When the records in flight last made progress without finishing, which can go on for long on a slow
     /// link.
     moved_at: Option<Instant>,
+    /// When bytes last crossed a slow link. Unlike `moved_at`, it never changes on a fast one.
+    last_slow_transfer: Option<Instant>,
     /// Since when the session has had no connection on which it can publish.
     away_since: Option<Instant>,
 }
@@ -60,6 +62,7 @@ impl Liveness {
             overdue: OverdueWatch::default(),
             ping_losses: 0,
             moved_at: None,
+            last_slow_transfer: None,
             away_since: None,
         }
     }
@@ -86,6 +89,13 @@ impl Liveness {
     /// Notes that the records in flight have made progress, although none has finished.
     pub(super) fn on_records_moved(&mut self, now: Instant) {
         self.moved_at = Some(now);
+    }
+
+    /// Notes that a transfer over a slow link has made progress, and is not complete.
+    pub(super) fn on_slow_transfer(&mut self, now: Instant) {
+        self.on_bytes_moved(now);
+        self.on_records_moved(now);
+        self.last_slow_transfer = Some(now);
     }
 
     pub(super) fn on_acknowledged(&mut self) {
@@ -201,6 +211,10 @@ impl Liveness {
 
     pub(super) fn moved_at(&self) -> Option<Instant> {
         self.moved_at
+    }
+
+    pub(super) fn last_slow_transfer(&self) -> Option<Instant> {
+        self.last_slow_transfer
     }
 
     /// When an idle connection needs a PINGREQ.

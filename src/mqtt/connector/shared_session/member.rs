@@ -380,6 +380,10 @@ impl Connector for Member {
         self.former().map_or(0, Connector::unsent) + self.outstanding().records
     }
 
+    fn last_slow_transfer(&self) -> Option<Instant> {
+        self.former().map_or(self.view.last_slow_transfer, Connector::last_slow_transfer)
+    }
+
     fn room(&self) -> Option<usize> {
         room(&self.config, self.unsent())
     }

@@ -267,6 +267,7 @@ impl Members {
             is_reached: session.reaches_broker(),
             is_ready: session.is_ready(),
             incarnation: session.incarnation(),
+            last_slow_transfer: session.last_slow_transfer(),
             ..SessionView::default()
         };
         if std::mem::replace(&mut self.told, connection) != connection {

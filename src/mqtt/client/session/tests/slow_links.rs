@@ -30,6 +30,7 @@ fn a_connection_lasts_and_is_not_silent_while_its_record_moves() {
         let status = bench.session.status();
         let now_ms = Some(bench.now.as_millis());
         assert_eq!((status.silent_since_ms, status.unmoved_since_ms), (now_ms, now_ms));
+        assert_eq!(bench.session.last_slow_transfer(), Some(bench.now));
     }
     assert!(!bench.closed);
     assert_eq!(seconds_until_closed(&mut bench), 30);
@@ -84,4 +85,5 @@ fn a_pubrec_is_progress_although_its_record_has_not_left_the_outbox() {
     bench.wait(SECOND);
     bench.receive(&Packet::PubRec { id: 1, reason: 0 });
     assert_eq!(bench.session.status().unmoved_since_ms, Some(bench.now.as_millis()));
+    assert_eq!(bench.session.last_slow_transfer(), None);
 }
