@@ -19,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, cpu_seconds_of, descendants, until  # noqa: E402
+from processes import Bed, Node, cpu_seconds_of, descendants, figure_of, until, use_this_python  # noqa: E402
 
 QUESTIONS_PER_ID = 100
 PEERS = {"function": "an asked function", "url": "the same function behind a URL on loopback"}
@@ -71,8 +71,7 @@ def main() -> None:
     parser.add_argument("--questions", type=int, default=10_000, help="of each round")
     parser.add_argument("--waiting", type=int, default=100_000, help="the questions that wait in an outage")
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     with Bed() as bed:
         measure_rates(Park(bed, arguments.fogfun, "generic"), arguments.rounds, arguments.questions)
@@ -140,8 +139,7 @@ def print_memory(node: Node, waiting: int) -> None:
 
 def own_megabytes(pid: int) -> float:
     """Returns `RssAnon`, which leaves out mapped files such as LMDB's."""
-    kibibytes = int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0])
-    return kibibytes * 1024 / 1e6
+    return figure_of(pid, "status", "RssAnon") / 1e6
 
 
 if __name__ == "__main__":

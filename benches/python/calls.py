@@ -19,7 +19,7 @@ from typing import Any
 from compare import APP, HERE, LISTENER, ROOT, start_node
 from house import CLASS, HEAD, Readings
 from load import IDS, Load
-from processes import Bed
+from processes import Bed, use_this_python
 
 METER = """from fogfun import App, Function, Output, Window, on, on_window
 
@@ -88,7 +88,7 @@ def main() -> None:
         "--other", metavar="PYTHONPATH", help="the folder with another version of the package"
     )
     arguments = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     versions = [str(ROOT / "src/python"), *filter(None, [arguments.other])]
 
     for name, source in APPLICATIONS.items():

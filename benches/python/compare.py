@@ -21,7 +21,7 @@ from load import Load
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, until  # noqa: E402
+from processes import Bed, figure_of, until, use_this_python  # noqa: E402
 
 PEERS = {
     "script": "a paho script behind Mosquitto, which stores nothing",
@@ -90,8 +90,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=4, help="of each measurement")
     parser.add_argument("--peers", nargs="+", choices=PEERS, default=list(PEERS))
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     has_binary = {"rust": arguments.counting, "other": arguments.other}
     peers = [peer for peer in arguments.peers if has_binary.get(peer, True)]
     rounds = []
@@ -207,12 +206,8 @@ def cpu_seconds(processes: list[int]) -> float:
 
 def megabytes(processes: list[int]) -> float:
     """Returns the resident memory. A shim runs the node's binary, so mapped files count only once."""
-
-    def kibibytes(process: int, name: str) -> int:
-        return int(Path(f"/proc/{process}/status").read_text().partition(f"{name}:")[2].split()[0])
-
-    files = max((kibibytes(process, "RssFile") for process in processes), default=0)
-    return (files + sum(kibibytes(process, "RssAnon") for process in processes)) * 1024 / 1e6
+    files = max((figure_of(process, "status", "RssFile") for process in processes), default=0)
+    return (files + sum(figure_of(process, "status", "RssAnon") for process in processes)) / 1e6
 
 
 def report(rounds: list[dict[str, Figures]]) -> None:

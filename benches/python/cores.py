@@ -18,7 +18,7 @@ from load import Load
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, cluster_options, serving, until  # noqa: E402
+from processes import Bed, Node, cluster_options, serving, until, use_this_python  # noqa: E402
 
 APP = """import time
 from fogfun import App, Function, Output, on
@@ -56,8 +56,7 @@ def main() -> None:
     # The readings under way take two seconds, at whose end one process idles.
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     start, many = (with_processes, 2) if arguments.what == "processes" else (with_boards, 3)
     with start(arguments.fogfun, 1) as one, start(arguments.fogfun, many) as several:
         # The first call of each id and process is not measured.

@@ -12,15 +12,14 @@ import itertools
 import json
 import os
 import socket
-import sys
 import threading
 import time
 from collections.abc import Callable
 from typing import Any
 
-from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
+from compare import APP, LISTENER, await_line, cpu_seconds
 from load import PUBLISH, packet, text
-from processes import Bed, figure_of, until
+from processes import Bed, figure_of, until, use_this_python
 
 CODE = """import os, time
 from fogfun import App, Function, on, on_schedule
@@ -67,8 +66,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("--meters", type=int, nargs="+", default=[1_000, 30_000, 100_000])
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     columns = []
     for meters in arguments.meters:

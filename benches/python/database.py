@@ -15,14 +15,13 @@ import statistics
 import sys
 import time
 from contextlib import closing
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from compare import APP, HERE, LISTENER, ROOT, await_line, start_broker, start_node
+from compare import APP, HERE, LISTENER, await_line, start_broker, start_node
 from database_table import Table
 from load import Load
 from postgres import Postgres
-from processes import PATIENCE_SECONDS, Bed, attempts, until
+from processes import PATIENCE_SECONDS, Bed, attempts, figure_of, until, use_this_python
 
 PEERS = {"script": "a paho script that commits each row", "output": "an output with `batch=500`"}
 DATABASES = ["SQLite", "PostgreSQL"]
@@ -90,8 +89,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=2, help="of each measurement")
     parser.add_argument("--backlog", type=int, default=100_000, help="its rows; 0 leaves it out")
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     with Bed() as bed, Postgres(bed) as postgres:
         turns = [(database, peer) for database in DATABASES for peer in PEERS]
@@ -201,8 +199,7 @@ def status(bed: Bed, fogfun: str) -> Any:
 
 
 def megabytes(process: int, name: str) -> float:
-    kibibytes = int(Path(f"/proc/{process}/status").read_text().partition(f"{name}:")[2].split()[0])
-    return kibibytes * 1024 / 1e6
+    return figure_of(process, "status", name) / 1e6
 
 
 def report(rounds: list[dict[tuple[str, str], Figures]]) -> None:

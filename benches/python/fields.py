@@ -9,11 +9,10 @@ from __future__ import annotations
 import argparse
 import os
 import statistics
-import sys
 
 from compare import APP, LISTENER, ROOT, cpu_seconds, start_node
 from load import PACKET_IDS, PUBLISH, Load, packet, text
-from processes import Bed
+from processes import Bed, use_this_python
 
 HEAD = """from dataclasses import dataclass, field
 from datetime import datetime
@@ -113,7 +112,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("--python-path", default=str(ROOT / "src/python"), help="the version of the package")
     arguments = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     with Bed() as bed:
         counter = Run(bed, arguments, COUNTER, 0)

@@ -24,7 +24,7 @@ import paho.mqtt.client as mqtt
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, cpu_seconds_of, descendants, until  # noqa: E402
+from processes import Bed, Node, cpu_seconds_of, descendants, until, use_this_python  # noqa: E402
 
 MACHINES = 50
 KINDS = ("counter", "list", "deque", "two fields", "rust", "paho", "bytewax")
@@ -120,8 +120,7 @@ def main() -> None:
     parser.add_argument("--items", type=int, nargs="+", default=[60, 600, 6000])
     parser.add_argument("--seconds", type=int, default=10)
     arguments = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
+    use_this_python()
     for items in arguments.items:
         report(items, arguments)
 

@@ -10,16 +10,15 @@ import argparse
 import json
 import os
 import random
-import sys
 import time
 
 import paho.mqtt.client as mqtt
-from compare import APP, LISTENER, ROOT, await_line
+from compare import APP, LISTENER, await_line
 
 # isort: split
 import pages
 from card import Card
-from processes import Bed
+from processes import Bed, use_this_python
 
 MACHINES = 50
 ROWS = 600
@@ -32,8 +31,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("--seconds", type=int, default=30)
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
+    use_this_python()
 
     one_field = pages.block("histories.md", "Histories and models", "python", 1)
     two_fields = pages.apply_diff(pages.block("histories.md", "Spare the card", "diff", 1), one_field)

@@ -21,7 +21,7 @@ from typing import Dict, List
 from compare import HERE, ROOT, add_other_version, await_line, children, cpu_seconds, megabytes, start_broker
 from house_script import FIELDS
 from load import PACKET_IDS, PUBLISH, Load, packet, text
-from processes import Bed, until
+from processes import Bed, until, use_this_python
 
 # The value of each figure in each round.
 Figures = Dict[str, List[float]]
@@ -99,7 +99,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement")
     arguments = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     versions = {"script": None, "FogFun": [arguments.fogfun, str(ROOT / "src/python")]}
     if arguments.other:
         versions["other"] = arguments.other

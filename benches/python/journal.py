@@ -6,13 +6,12 @@ import argparse
 import os
 import shutil
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-from compare import DELAY_RATE, ROOT, start_class
+from compare import DELAY_RATE, start_class
 from load import Load
-from processes import Bed
+from processes import Bed, use_this_python
 
 DAY_SECONDS = 86_400
 FULL_BYTES = 60_000_000
@@ -25,8 +24,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("--readings", type=int, default=DAY_SECONDS)
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     with Bed() as bed:
         port = bed.port()
         start_class(bed, port, arguments.fogfun, os.environ["PYTHONPATH"])

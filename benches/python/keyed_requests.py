@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, cpu_seconds_of, until  # noqa: E402
+from processes import Bed, Node, cpu_seconds_of, until, use_this_python  # noqa: E402
 
 APP = """from fogfun import App, Function, on_request
 app = App("hotel", port=%d)
@@ -67,7 +67,7 @@ def main() -> None:
     parser.add_argument("--requests", type=int, default=20_000)
     parser.add_argument("--rounds", type=int, default=5)
     arguments = parser.parse_args()
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     versions = {"this": Version(arguments.fogfun, arguments.objects, str(ROOT / "src/python"))}
     if arguments.other:

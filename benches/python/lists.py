@@ -12,14 +12,13 @@ import json
 import os
 import socket
 import statistics
-import sys
 import threading
 import time
 from collections.abc import Callable
 
-from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
+from compare import APP, LISTENER, await_line, cpu_seconds
 from load import PUBLISH, packet, text
-from processes import Bed, figure_of, until
+from processes import Bed, figure_of, until, use_this_python
 
 CODE = """from fogfun import App, Failed, Found, Function, on, on_request
 
@@ -61,8 +60,7 @@ def main() -> None:
     parser.add_argument("--rust", action="store_true", help="the binary is the example `objects`")
     parser.add_argument("--members", type=int, nargs="+", default=[1_000, 10_000, 100_000])
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     columns = []
     for members in arguments.members:

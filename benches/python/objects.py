@@ -14,14 +14,13 @@ import re
 import shutil
 import statistics
 import struct
-import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from compare import APP, LISTENER, ROOT, await_line, cpu_seconds
+from compare import APP, LISTENER, await_line, cpu_seconds
 from house import CLASS, DEVICES, HEAD, Readings
 from load import WINDOW, Load
-from processes import Bed
+from processes import Bed, use_this_python
 
 # Linux's numbers for a filter of system calls.
 PR_SET_SECCOMP = 22
@@ -75,8 +74,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--keep", type=Path, help="a folder for the profiles of callgrind")
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
 
     print("| for each record | instructions of all threads | their range | of thread 0 | CPU time |")
     print("|---" * 5 + "|")

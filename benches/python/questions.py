@@ -18,7 +18,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "tests/trials/support"))
-from processes import Bed, Node, until  # noqa: E402
+from processes import Bed, Node, until, use_this_python  # noqa: E402
 
 APP = """from __future__ import annotations
 from fogfun import App, Failed, Function, Output, on_request
@@ -89,8 +89,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=20, help="of each measurement of `overload`")
     parser.add_argument("--rounds", type=int, default=9, help="of `open`")
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     with Bed() as bed, Server(("127.0.0.1", 0), Service) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         port = bed.port()

@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests/trials/support"), str(ROOT / "tests/trials/endings")]
 from carts import PYTHON, Carts  # noqa: E402
-from processes import Bed, Node, until  # noqa: E402
+from processes import Bed, Node, until, use_this_python  # noqa: E402
 
 
 def seconds_for(count: int, program: str, documents: str) -> float:
@@ -38,8 +38,8 @@ def seconds_for(count: int, program: str, documents: str) -> float:
 
 def main() -> None:
     fogfun, objects = map(os.path.abspath, sys.argv[1:])
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
-    os.environ.update(PYTHONPATH=str(ROOT / "src/python"), OBJECTS="cart")
+    use_this_python()
+    os.environ["OBJECTS"] = "cart"
     for language, program, documents in [("Python", fogfun, PYTHON), ("Rust", objects, "")]:
         few, many = (seconds_for(count, program, documents) for count in (1000, 10_000))
         print(f"{language}: 1,000 in {few:.1f} s, 10,000 in {many:.1f} s: {many / few:.1f} times as long")

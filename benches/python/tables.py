@@ -7,12 +7,11 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import time
 
-from compare import APP, HERE, LISTENER, ROOT, await_line
+from compare import APP, HERE, LISTENER, await_line
 from load import IDS, Load
-from processes import Bed
+from processes import Bed, use_this_python
 
 LIVE_RATE = 200
 
@@ -22,8 +21,7 @@ def main() -> None:
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("--objects", type=int, nargs="+", default=[10_000, 100_000])
     arguments = parser.parse_args()
-    os.environ.setdefault("PYTHONPATH", str(ROOT / "src/python"))
-    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    use_this_python()
     for objects in arguments.objects:
         with Bed() as bed:
             measure(bed, arguments.fogfun, objects)

@@ -351,9 +351,8 @@ def python():
     claim("the node has stopped its own copy of the program")
 
     def use():
-        status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
         stored = sum(file.stat().st_blocks * 512 for file in (bed.directory / "node").rglob("*"))
-        return int(status.split("RssAnon:")[1].split()[0]) * 1024, stored
+        return node.figure("status", "RssAnon"), stored
 
     uses, ids = [], 10 * base_bytes // ballast
     for first in range(0, ids, step):

@@ -25,6 +25,13 @@ def skipped(text):
     print(f"!!! SKIPPED: {text}", flush=True)
 
 
+def use_this_python() -> None:
+    """Makes the nodes that start from now on run this interpreter. Its `fogfun` is that of these sources,
+    unless PYTHONPATH names another."""
+    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"], "/usr/sbin"])
+    os.environ.setdefault("PYTHONPATH", str(pathlib.Path(__file__).resolve().parents[3] / "src/python"))
+
+
 def until(what, condition, *, seconds=PATIENCE_SECONDS, pause=0.1, transient=()):
     """Returns the first true result of `condition`. An exception in `transient` counts as false."""
     for _ in attempts(what, seconds):
