@@ -1,5 +1,6 @@
 """Cargo's tests and the simulator, at the lengths that the gate has no time for."""
 
+import re
 import shutil
 import subprocess
 
@@ -25,6 +26,12 @@ READERS = [
     "snapshot",
     "journal",
 ]
+
+
+def cargo_tests(line: str) -> None:
+    """Runs some of cargo's tests. Cargo itself succeeds if its filter matches none, as after a rename."""
+    __tracebackhide__ = True
+    assert re.search(r"^test result: ok\. [1-9]", bash(line), re.MULTILINE), "no test has that name"
 
 
 @pytest.fixture
@@ -68,74 +75,74 @@ def test_the_simulator_finds_no_fault(length, options, seeds, short_seeds):
 
 @pytest.mark.kill
 def test_kills_at_full_length():
-    bash(f"FOGFUN_NIGHTLY=1 {SYSTEM} crashes::kill:: whichever_board_dies")
+    cargo_tests(f"FOGFUN_NIGHTLY=1 {SYSTEM} crashes::kill:: whichever_board_dies")
 
 
 @pytest.mark.cuts
 @pytest.mark.hours
 def test_three_boards_with_deaths_cut_cables_and_stalling_disks(length):
-    bash(f"FOGFUN_CUTS_SECONDS={length(1800, 90)} {SYSTEM} boards::cuts::")
+    cargo_tests(f"FOGFUN_CUTS_SECONDS={length(1800, 90)} {SYSTEM} boards::cuts::")
 
 
 @pytest.mark.power
 @pytest.mark.hours
 def test_power_cuts(length):
-    bash(f"FOGFUN_NIGHTLY={length(1, 0)} {SYSTEM} crashes::power::")
+    cargo_tests(f"FOGFUN_NIGHTLY={length(1, 0)} {SYSTEM} crashes::power::")
 
 
 @pytest.mark.damage
 @pytest.mark.hours
 def test_damaged_files(length):
-    bash(f"FOGFUN_DAMAGE_CASES={length(5000, 100)} {SYSTEM} crashes::damage::")
+    cargo_tests(f"FOGFUN_DAMAGE_CASES={length(5000, 100)} {SYSTEM} crashes::damage::")
 
 
 @pytest.mark.damage
 def test_damaged_pages_that_are_being_read(library_tests):
-    bash(f"{library_tests} base::damage_tests::")
+    cargo_tests(f"{library_tests} base::damage_tests::")
 
 
 @pytest.mark.clocks
 def test_a_clock_that_is_synchronised_late():
-    bash(f"{SYSTEM} --include-ignored functions::clocks::")
+    cargo_tests(f"{SYSTEM} --include-ignored functions::clocks::")
 
 
 @pytest.mark.s3
 def test_snapshots_in_an_s3_store():
-    bash(f"{SYSTEM} --ignored an_s3_store_keeps_snapshots")
+    cargo_tests(f"{SYSTEM} --ignored an_s3_store_keeps_snapshots")
 
 
 @pytest.mark.elections
 @pytest.mark.hours
 def test_two_elections_in_every_order(library_tests):
-    bash(f"{library_tests} in_every_order")
+    cargo_tests(f"{library_tests} in_every_order")
 
 
 @pytest.mark.growth
 @pytest.mark.hours
 def test_a_simulated_year_and_large_tables(library_tests):
-    bash(f"{library_tests} a_year_ends large_tables")
+    cargo_tests(f"{library_tests} a_year_ends large_tables")
 
 
 @pytest.mark.growth
 def test_the_memory_with_50_000_ids():
-    bash(f"FOGFUN_NIGHTLY=1 {SYSTEM} limits::bounds::")
+    cargo_tests(f"FOGFUN_NIGHTLY=1 {SYSTEM} limits::bounds::")
 
 
 @pytest.mark.brokers
 @pytest.mark.needs("rabbitmq-server")
 def test_brokers_of_other_makers():
-    bash(f"need_java; FOGFUN_NIGHTLY=1 {SYSTEM} --ignored brokers::makers::")
+    cargo_tests(f"need_java; FOGFUN_NIGHTLY=1 {SYSTEM} --ignored brokers::makers::")
 
 
 @pytest.mark.sdks
 def test_all_four_sdks():
     bash("need_java" if shutil.which("go") else "need_java; need golang")
-    bash(f"FOGFUN_NIGHTLY=1 FOGFUN_REQUIRE_SDKS=1 {SYSTEM} --include-ignored functions::sdks::")
+    cargo_tests(f"FOGFUN_NIGHTLY=1 FOGFUN_REQUIRE_SDKS=1 {SYSTEM} --include-ignored functions::sdks::")
 
 
 @pytest.mark.without_frames
 def test_functions_without_frames():
-    bash(f"FOGFUN_FRAMES=off {SYSTEM} functions::")
+    cargo_tests(f"FOGFUN_FRAMES=off {SYSTEM} functions::")
 
 
 @pytest.mark.rides
@@ -148,7 +155,7 @@ def test_rides_on_three_boards_that_all_compute():
 @pytest.mark.hours
 def test_hostile_input(length):
     tests = "cargo test --locked --profile trials --test inputs -- --nocapture hostile::"
-    bash(f"FOGFUN_HOSTILE_FACTOR={length(10000, 100)} {tests}")
+    cargo_tests(f"FOGFUN_HOSTILE_FACTOR={length(10000, 100)} {tests}")
 
 
 @pytest.mark.hostile
