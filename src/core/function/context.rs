@@ -191,6 +191,11 @@ impl<'a> Context<'a> {
         Self { node_features: Some(features), ..self }
     }
 
+    #[cfg(test)]
+    pub(super) fn pretend_node(&mut self) {
+        self.node_features = Some(DataFeatures::ALL);
+    }
+
     /// Only a node restores short tickets and carried continuations, and lets closed windows overtake.
     #[must_use]
     #[doc(hidden)]

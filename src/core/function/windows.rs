@@ -323,10 +323,8 @@ impl Windows<Summary> {
 
         let state = self.load(context)?;
         let time_ms = self.reading_time_ms(context, &state, time)?;
-        let mut spans = self.calendar.spans_at(time_ms, context.now().time_zone());
-        spans.retain(|span| span.end > state.closed_until_ms());
-        let grid = self.calendar.durations_ms();
-        Ok(if spans.is_empty() { None } else { state.begin_step(time_ms, &spans, grid, base_bytes) })
+        let spans = self.calendar.spans_at(time_ms, context.now().time_zone());
+        Ok(state.begin_step(time_ms, &spans, self.calendar.durations_ms(), base_bytes))
     }
 }
 

@@ -53,8 +53,8 @@ impl Step {
 }
 
 impl State<Summary> {
-    /// Begins a step for a reading at `time_ms` in the windows `spans`, if they are all open and that saves
-    /// enough.
+    /// Begins a step for a reading at `time_ms` in the windows `spans`, if those that have not closed are all
+    /// open, and a step saves enough.
     pub(super) fn begin_step(
         &self,
         time_ms: i64,
@@ -66,11 +66,17 @@ impl State<Summary> {
             self.open.binary_search_by_key(&(span.end, span.start), |it| (it.end_ms, it.start_ms)).is_ok()
         };
         let count = i64::try_from(self.open.len()).ok()?;
-        if !(WINDOWS_MIN..=STEPS_MAX).contains(&count) || self.is_overdue() || !spans.iter().all(is_open) {
+        if !(WINDOWS_MIN..=STEPS_MAX).contains(&count) || self.is_overdue() {
+            return None;
+        }
+        let unclosed = &spans[spans.partition_point(|span| span.end <= self.closed_until_ms())..];
+        if unclosed.is_empty() || !unclosed.iter().all(is_open) {
             return None;
         }
 
-        let bounds = self.open.iter().flat_map(|window| [window.start_ms, window.end_ms]);
+        // The reading's first window ends where the next step begins, even if that window has closed.
+        let open_bounds = self.open.iter().flat_map(|window| [window.start_ms, window.end_ms]);
+        let bounds = open_bounds.chain([spans.first()?.end]);
         let start_ms = bounds.clone().filter(|bound| *bound <= time_ms).max()?;
         let end_ms = bounds.filter(|bound| *bound > time_ms).min()?;
         let Open { start_ms: first_start_ms, end_ms: first_end_ms, .. } = *self.open.first()?;

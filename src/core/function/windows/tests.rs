@@ -66,6 +66,8 @@ struct Shared {
     windows: Windows,
     closed: Vec<Window>,
     refusal: Option<WindowError>,
+    /// Only on a node do sliding windows keep [`steps`].
+    is_on_node: bool,
 }
 
 /// A function that catches refusals, and whose windows a test can replace.
@@ -73,6 +75,9 @@ struct Function(Arc<Mutex<Shared>>);
 
 impl StatefulFunction for Function {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+        if self.0.lock().unwrap().is_on_node {
+            context.pretend_node();
+        }
         let windows = self.0.lock().unwrap().windows.clone();
         if let Ok(Reading(number, time)) = message.get() {
             let added = match time {
@@ -109,7 +114,8 @@ impl Room {
     }
 
     fn at(windows: Windows, now: i64, zone: TimeZone) -> Self {
-        let shared = Arc::new(Mutex::new(Shared { windows, closed: Vec::new(), refusal: None }));
+        let shared = Shared { windows, closed: Vec::new(), refusal: None, is_on_node: false };
+        let shared = Arc::new(Mutex::new(shared));
         let mut room = Self { harness: Harness::new(Function(Arc::clone(&shared))), shared, zone, now };
         room.set_clock(0);
         room
@@ -154,6 +160,11 @@ impl Room {
         self.shared.lock().unwrap().windows = windows;
     }
 
+    fn on_node(self) -> Self {
+        self.shared.lock().unwrap().is_on_node = true;
+        self
+    }
+
     fn closed(&self) -> Vec<Window> {
         self.shared.lock().unwrap().closed.clone()
     }
@@ -165,9 +176,25 @@ impl Room {
     }
 
     fn state(&mut self) -> String {
-        let stored = self.harness.state(&attic())["hours"].values().next().unwrap();
-        String::from_utf8(stored.value.to_vec()).unwrap()
+        let states = self.harness.state(&attic());
+        let stored = |name| Some(&states.get(name)?.values().next()?.value[..]);
+        let windows = stored("hours").unwrap();
+        let joined = stored("_step_hours").and_then(|step| steps::with_step(windows, step));
+        String::from_utf8(joined.unwrap_or_else(|| windows.to_vec())).unwrap()
     }
+}
+
+#[test]
+fn a_step_that_a_late_reading_begins_takes_no_reading_of_the_next_step() {
+    let mut room = Room::new(Windows::sliding("hours", seconds(5 * HOUR), seconds(HOUR))).on_node();
+    room.add(NOON);
+    room.wait(HOUR + 10 * MINUTE);
+    assert_eq!(room.counts(), [(-240, 1)]);
+
+    room.add(NOON + 40 * MINUTE);
+    room.add(room.now);
+    room.wait(DAY);
+    assert_eq!(room.counts(), [(-240, 1), (-180, 3), (-120, 3), (-60, 3), (0, 3), (60, 1)]);
 }
 
 #[test]
@@ -627,6 +654,9 @@ fn a_reading_behind_sixteen_later_ones_has_no_weight() {
     assert_eq!((room.closed()[0].value.mean(), room.closed()[0].weighted_mean), (2.0, Some(1.0)));
 }
 
+/// This many seeds run without steps, and as many more with them.
+const CASES: u64 = 300;
+
 /// Random windows around a change of summer time, and the readings that they have taken.
 struct Case {
     seed: u64,
@@ -649,6 +679,7 @@ impl Case {
         let windows =
             Windows::sliding("hours", seconds(size), seconds(step)).with_lateness(seconds(lateness));
         let room = Room::at(windows, unix(change) - random.i64(0..6 * step), TimeZone::posix(rule).unwrap());
+        let room = if seed < CASES { room } else { room.on_node() };
         Self { seed, random, size, step, lateness, room, readings: Vec::new() }
     }
 
@@ -717,7 +748,7 @@ impl Case {
 
 #[test]
 fn readings_within_the_lateness_all_count_through_downtimes_and_with_a_wrong_clock() {
-    for seed in 0..300 {
+    for seed in 0..2 * CASES {
         let mut case = Case::draw(seed);
         let error = case.random.choice([0, 0, -3 * HOUR, 2 * HOUR]).unwrap();
         let mut backlog = Vec::new();
@@ -744,7 +775,7 @@ fn readings_within_the_lateness_all_count_through_downtimes_and_with_a_wrong_clo
 fn each_reading_counts_once_or_is_handed_back_whatever_its_time() {
     let mut late = 0;
     let mut unusable = 0;
-    for seed in 0..300 {
+    for seed in 0..2 * CASES {
         let mut case = Case::draw(seed);
         for _ in 0..50 {
             let pause = 3 * case.pause();

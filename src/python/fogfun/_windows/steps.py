@@ -46,13 +46,18 @@ def read_step(stored: ValueParts | None, windows: ValueParts | None) -> Step | N
 
 
 def begin_step(state: dict[str, Any], time: int, windows: list[tuple[int, int]], **more: Any) -> Step | None:
-    """Begins a step for a reading at `time` in these windows, if they are all open and that saves enough."""
+    """Begins a step for a reading at `time` in these windows.
+
+    Returns None unless those that have not closed are all open, and a step saves enough.
+    """
     known = [(window["start"], window["end"]) for window in state["open"]]
+    unclosed = [(start, end) for start, end in windows if end > state["closed_until"]]
     is_overdue = "overdue_until" in (state["timer"] or ())
-    if len(known) < _WINDOWS_MIN or is_overdue or not windows or not set(known).issuperset(windows):
+    if len(known) < _WINDOWS_MIN or is_overdue or not unclosed or not set(known).issuperset(unclosed):
         return None
 
-    bounds = [bound for window in known for bound in window]
+    # The reading's first window ends where the next step begins, even if that window has closed.
+    bounds = [bound for window in known for bound in window] + [windows[0][1]]
     span = [max(it for it in bounds if it <= time), min(it for it in bounds if it > time)]
     first = {"start": known[0][0], "end": known[0][1], "value": None}
     return {"span": span, **more, "value": None, "head": {**clocks_of(state), "open": [first]}}

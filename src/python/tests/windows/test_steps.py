@@ -78,6 +78,17 @@ class Steps(unittest.TestCase):
         room.wait(5 * MINUTE)
         self.assertEqual((room.closed[0].sum, list(states(room))), (7, ["hours"]))
 
+    def test_a_step_that_a_late_reading_begins_takes_no_reading_of_the_next_step(self) -> None:
+        room = Room(5 * HOUR, step=HOUR)
+        room.add(1, NOON)
+        room.wait(HOUR + 10 * MINUTE)
+        self.assertEqual(room.counts, [(-240, 1)])
+
+        room.add(1, NOON + 40 * MINUTE)
+        room.add(1, room.now)
+        room.wait(24 * HOUR)
+        self.assertEqual(room.counts, [(-240, 1), (-180, 3), (-120, 3), (-60, 3), (0, 3), (60, 1)])
+
     def test_a_huge_number_is_refused_as_without_steps(self) -> None:
         room = Room(HOUR, step=5 * MINUTE)
         room.add(1e308, NOON)

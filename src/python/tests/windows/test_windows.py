@@ -91,6 +91,13 @@ class Room:
         return self.harness.state("a/room", "x", "hours")
 
     @property
+    def closed_until(self):
+        """The end of the windows that have closed. A step has a newer one than the state."""
+        step = self.harness.state("a/room", "x", "_step_hours")
+        clocks = step["head"] if step else self.state
+        return clocks["closed_until"] / 1000 if clocks else 0
+
+    @property
     def counts(self):
         """The start of each closed window in minutes after noon, and its count."""
         return [((window.start.timestamp() - NOON) / MINUTE, window.count) for window in self.closed]
@@ -673,7 +680,7 @@ class Properties(unittest.TestCase):
                     error = self.random.choice([0, self.step, 5 * self.step, 2 * DAY])
                     time = int(room.now) + self.random.randint(-error, error)
                     value = self.random.randint(-50, 50)
-                    closed = room.state["closed_until"] / 1000 if room.state else 0
+                    closed = room.closed_until
                     try:
                         room.add(value, time)
                         readings.append((time, value, closed))
