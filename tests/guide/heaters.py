@@ -110,14 +110,18 @@ async def serve_oven(port: int) -> None:
             celsius = await set_point.read_value()
             if celsius > OVEN_CELSIUS_MAX:
                 celsius = OVEN_CELSIUS_MAX
-                await server.write_attribute_value(set_point.nodeid, ua.DataValue(ua.Variant(celsius)))
+                limited = ua.Variant(celsius, ua.VariantType.Double)
+                await server.write_attribute_value(set_point.nodeid, ua.DataValue(limited))
             await temperature.write_value(math.nan if broken.is_set() else celsius)
             await asyncio.sleep(0.2)
 
 
 async def add_variable(server: Server, name: str) -> Any:
     node = ua.NodeId.from_string(f"ns=2;s={name}")
-    return await server.nodes.objects.add_variable(node, ua.QualifiedName(name, 2), 21.5)
+    objects = server.nodes.objects
+    # asyncua 3 has a separate method for a variable whose id is given.
+    add = getattr(objects, "add_variable_with_id", objects.add_variable)
+    return await add(node, ua.QualifiedName(name, 2), ua.Variant(21.5, ua.VariantType.Double))
 
 
 def refuse_time_stamps(server: Server, node: ua.NodeId) -> None:

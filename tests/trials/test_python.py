@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from runner.shell import bash, run
+from runner.shell import bash, from_conda, run
 
 
 def python_with(name: str, packages: str) -> str:
@@ -20,9 +20,15 @@ def test_the_oldest_and_the_newest_python(fogfun):
 
 
 @pytest.mark.pydantic
-@pytest.mark.parametrize("version", ["2.0.3", "$PYDANTIC_CURRENT"], ids=["oldest", "current"])
-def test_pydantics_models(version):
-    bash(f"test_models {version}")
+def test_models_with_the_oldest_pydantic():
+    # That release has no build for newer Pythons.
+    oldest_python = from_conda("pythons/3.11", "python=3.11 pip")
+    bash(f"PATH='{oldest_python}':$PATH test_models 2.0.3")
+
+
+@pytest.mark.pydantic
+def test_models_with_a_current_pydantic():
+    bash("test_models $PYDANTIC_CURRENT")
 
 
 @pytest.mark.mutants
