@@ -318,13 +318,13 @@ impl Windows<Summary> {
         let base_bytes = context.stored(&SmolStr::new_static(self.name), |stored| stored.value.len())?;
         let Some(base_bytes) = base_bytes else { return Ok(None) };
         if let Some(step) = context.stored(name, |stored| Step::decode(&stored.value, base_bytes))? {
-            return Ok(step.filter(|step| step.grid == self.calendar.durations_ms()));
+            let now = context.now();
+            return Ok(step.filter(|it| it.grid == self.calendar.fingerprint(it.span.0, now.time_zone())));
         }
 
         let state = self.load(context)?;
         let time_ms = self.reading_time_ms(context, &state, time)?;
-        let spans = self.calendar.spans_at(time_ms, context.now().time_zone());
-        Ok(state.begin_step(time_ms, &spans, self.calendar.durations_ms(), base_bytes))
+        Ok(state.begin_step(time_ms, self.calendar, context.now().time_zone(), base_bytes))
     }
 }
 

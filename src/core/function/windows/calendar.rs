@@ -52,9 +52,12 @@ impl WindowGrid {
         Self { shift_ms: shift_ms % self.step_ms, ..self }
     }
 
-    /// The size, the step and the shift.
-    pub(super) const fn durations_ms(self) -> [i64; 3] {
-        [self.size_ms(), self.step_ms, self.shift_ms]
+    /// Returns what decides the windows that contain `time_ms`: the size, the step, the shift, and the zone's
+    /// offsets from UTC one size before that time, at it, and one size after it.
+    pub(super) fn fingerprint(self, time_ms: i64, zone: &TimeZone) -> [i64; 6] {
+        let size_ms = self.size_ms();
+        let [before, at, after] = [-size_ms, 0, size_ms].map(|away_ms| offset_ms(time_ms + away_ms, zone));
+        [size_ms, self.step_ms, self.shift_ms, before, at, after]
     }
 
     pub(super) const fn size_ms(self) -> i64 {

@@ -11,9 +11,11 @@
 
 use std::ops::Range;
 
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
 
+use super::calendar::WindowGrid;
 use super::open_window::Open;
 use super::state::{STEPS_MAX, State};
 use super::summary::Summary;
@@ -32,8 +34,8 @@ pub(super) const NUMBER_MAX: f64 = 1e100;
 pub(super) struct Step {
     /// The times of the readings that it takes.
     pub(super) span: (i64, i64),
-    /// The size, the step and the offset of the windows, as they were declared when it began.
-    pub(super) grid: [i64; 3],
+    /// The [fingerprint](WindowGrid::fingerprint) of the windows and the zone with which it began.
+    pub(super) grid: [i64; 6],
     /// The size of the state of the open windows.
     pub(super) base_bytes: usize,
     pub(super) value: Option<Summary>,
@@ -53,13 +55,13 @@ impl Step {
 }
 
 impl State<Summary> {
-    /// Begins a step for a reading at `time_ms` in the windows `spans`, if those that have not closed are all
-    /// open, and a step saves enough.
+    /// Begins a step for a reading at `time_ms`, if its windows that have not closed are all open, and a step
+    /// saves enough.
     pub(super) fn begin_step(
         &self,
         time_ms: i64,
-        spans: &[Range<i64>],
-        grid: [i64; 3],
+        calendar: WindowGrid,
+        zone: &TimeZone,
         base_bytes: usize,
     ) -> Option<Step> {
         let is_open = |span: &Range<i64>| {
@@ -69,6 +71,7 @@ impl State<Summary> {
         if !(WINDOWS_MIN..=STEPS_MAX).contains(&count) || self.is_overdue() {
             return None;
         }
+        let spans = calendar.spans_at(time_ms, zone);
         let unclosed = &spans[spans.partition_point(|span| span.end <= self.closed_until_ms())..];
         if unclosed.is_empty() || !unclosed.iter().all(is_open) {
             return None;
@@ -82,6 +85,7 @@ impl State<Summary> {
         let Open { start_ms: first_start_ms, end_ms: first_end_ms, .. } = *self.open.first()?;
         let first = Open { start_ms: first_start_ms, end_ms: first_end_ms, value: (), weight: None };
         let head = self.with_windows(vec![first]);
+        let grid = calendar.fingerprint(start_ms, zone);
         Some(Step { span: (start_ms, end_ms), grid, base_bytes, value: None, head })
     }
 

@@ -185,6 +185,21 @@ impl Room {
 }
 
 #[test]
+fn a_step_takes_no_reading_after_a_change_of_the_zone() {
+    let mut room = Room::new(Windows::sliding("hours", seconds(4 * HOUR), seconds(HOUR))).on_node();
+    room.add(None);
+    room.add(None);
+    room.zone = TimeZone::posix(KATHMANDU).unwrap();
+    room.set_clock(0);
+    room.wait(20 * MINUTE);
+    room.add(None);
+    room.wait(DAY);
+
+    let in_new_zone = room.counts().into_iter().filter(|(start, _)| start % 60 != 0);
+    assert_eq!(Vec::from_iter(in_new_zone), [(-165, 1), (-105, 1), (-45, 1), (15, 1)]);
+}
+
+#[test]
 fn a_step_that_a_late_reading_begins_takes_no_reading_of_the_next_step() {
     let mut room = Room::new(Windows::sliding("hours", seconds(5 * HOUR), seconds(HOUR))).on_node();
     room.add(NOON);

@@ -14,6 +14,8 @@ The *shift*, which users know as the windows' offset, moves all these times of t
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from .._values.zones import Zone, local_time
 
 SECOND = 1000
@@ -37,6 +39,15 @@ def windows_at(time: int, size: int, step: int, zone: Zone | None, shift: int = 
     find = _short_boundaries if step <= HOUR else _long_boundaries
     boundaries = sorted(find(time, reach, step, shift, zone))
     return [(start, end) for start, end in zip(boundaries, boundaries[steps:]) if start <= time < end]
+
+
+@lru_cache(maxsize=64)
+def fingerprint(time: int, size: int, step: int, zone: Zone | None, shift: int) -> tuple[int, ...]:
+    """Returns what decides the windows that contain `time`.
+
+    The zone counts by its offsets from UTC one size before that time, at it, and one size after it.
+    """
+    return (size, step, shift, *(_offset(time + away, zone) for away in (-size, 0, size)))
 
 
 def _short_boundaries(time: int, reach: int, step: int, shift: int, zone: Zone | None) -> set[int]:

@@ -5,7 +5,7 @@ The others change the *step*, which the next write of the open windows adds to t
 object:
 
     span          the times of the readings that it takes
-    grid          the size, the step and the offset of the windows, as they were declared when it began
+    grid          the fingerprint of the windows and the zone with which it began
     base_bytes    the size of the state of the open windows
     value         the summary of its readings
     head          that state with only its first window, and without readings
@@ -45,7 +45,9 @@ def read_step(stored: ValueParts | None, windows: ValueParts | None) -> Step | N
     return step if step["base_bytes"] == len(windows[CONTENT]) else None
 
 
-def begin_step(state: dict[str, Any], time: int, windows: list[tuple[int, int]], **more: Any) -> Step | None:
+def begin_step(
+    state: dict[str, Any], time: int, windows: list[tuple[int, int]], base_bytes: int
+) -> Step | None:
     """Begins a step for a reading at `time` in these windows.
 
     Returns None unless those that have not closed are all open, and a step saves enough.
@@ -60,7 +62,12 @@ def begin_step(state: dict[str, Any], time: int, windows: list[tuple[int, int]],
     bounds = [bound for window in known for bound in window] + [windows[0][1]]
     span = [max(it for it in bounds if it <= time), min(it for it in bounds if it > time)]
     first = {"start": known[0][0], "end": known[0][1], "value": None}
-    return {"span": span, **more, "value": None, "head": {**clocks_of(state), "open": [first]}}
+    return {
+        "span": span,
+        "base_bytes": base_bytes,
+        "value": None,
+        "head": {**clocks_of(state), "open": [first]},
+    }
 
 
 def clocks_of(state: dict[str, Any]) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from fogfun._calls.context import CallContext
 from fogfun.testing import Harness
 
 from tests.support import load
-from tests.windows.test_windows import BERLIN, HOUR, MINUTE, NOON, Room, unix
+from tests.windows.test_windows import BERLIN, HOUR, KATHMANDU, MINUTE, NOON, Room, unix
 
 METER = """from fogfun import *
 app = App("home", zone="UTC")
@@ -88,6 +88,18 @@ class Steps(unittest.TestCase):
         room.add(1, room.now)
         room.wait(24 * HOUR)
         self.assertEqual(room.counts, [(-240, 1), (-180, 3), (-120, 3), (-60, 3), (0, 3), (60, 1)])
+
+    def test_a_step_takes_no_reading_after_a_change_of_the_zone(self) -> None:
+        room = Room(4 * HOUR, step=HOUR)
+        room.add(1)
+        room.add(1)
+        room.harness._zone = KATHMANDU
+        room.wait(20 * MINUTE)
+        room.add(1)
+        room.wait(24 * HOUR)
+
+        in_new_zone = [(start, count) for start, count in room.counts if start % 60]
+        self.assertEqual(in_new_zone, [(-165, 1), (-105, 1), (-45, 1), (15, 1)])
 
     def test_a_huge_number_is_refused_as_without_steps(self) -> None:
         room = Room(HOUR, step=5 * MINUTE)
