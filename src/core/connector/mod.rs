@@ -422,7 +422,8 @@ pub trait Connector {
         0
     }
 
-    /// When bytes last crossed a slow link to the peer. On such a link, no record may finish for minutes.
+    /// When a slow transfer to or from the peer last made progress. It can keep any record from finishing
+    /// for minutes.
     fn last_slow_transfer(&self) -> Option<Instant> {
         None
     }

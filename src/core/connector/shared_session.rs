@@ -80,7 +80,7 @@ pub struct SessionView {
     /// Whether the session may publish.
     pub is_ready: bool,
     pub incarnation: u64,
-    /// When bytes last crossed a slow link to the broker. It changes at most once a second.
+    /// When a slow transfer to or from the broker last made progress. It changes at most once a second.
     pub last_slow_transfer: Option<Instant>,
     /// How much of this egress's output the owner of the shared session has received.
     pub taken: RecordTotals,

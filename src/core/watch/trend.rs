@@ -17,7 +17,7 @@ pub struct QueueTrend {
     past: VecDeque<PeriodLengths>,
     /// The interval of a rate limit that lets items leave so rarely that a constant length says nothing.
     long_pause: Option<Duration>,
-    /// When bytes of the items last crossed a slow link.
+    /// When a slow transfer on the items' connection last made progress.
     transferred_at: Option<Instant>,
 }
 
@@ -25,8 +25,8 @@ pub struct QueueTrend {
 #[derive(Clone, Copy, Debug)]
 struct QueueHistory {
     began: Instant,
-    /// When the length last changed.
-    changed_at: Instant,
+    /// When the queue last became longer.
+    grown_at: Instant,
     period: PeriodLengths,
     peak: PeakLength,
     /// Until this time the queue is between two bursts, so it does not catch up by becoming shorter.
@@ -54,15 +54,15 @@ impl QueueTrend {
         let new = PeriodLengths { begin: now, shortest: length, last: length };
         let first = || QueueHistory {
             began: now,
-            changed_at: now,
+            grown_at: now,
             period: new,
             peak: PeakLength::new(now, length),
             next_burst_by: now,
         };
-        let QueueHistory { began, changed_at, period, peak, next_burst_by } =
+        let QueueHistory { began, grown_at, period, peak, next_burst_by } =
             self.current.get_or_insert_with(first);
-        if length != period.last {
-            *changed_at = now;
+        if length > period.last {
+            *grown_at = now;
         }
         if let Some(expected_by) = peak.observe(now, period.last, length)
             && now >= *began + BURST_TIME
@@ -80,8 +80,8 @@ impl QueueTrend {
         }
     }
 
-    /// Notes when bytes of the items last crossed a slow link. A queue of constant length then catches up,
-    /// although no item has left it yet.
+    /// Notes when a slow transfer on the items' connection last made progress. A queue that does not grow
+    /// then counts as catching up, even if no item has left it for a minute.
     #[inline]
     pub fn observe_transfer(&mut self, at: Option<Instant>) {
         self.transferred_at = at;
@@ -103,7 +103,7 @@ impl QueueTrend {
     /// Whether the queue is falling behind: its oldest item, which arrived at `oldest`, has waited for a
     /// minute, and the queue has not become shorter, or grows from burst to burst.
     pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
-        let Some(QueueHistory { began, changed_at, period: current, peak, next_burst_by }) = self.current
+        let Some(QueueHistory { began, grown_at, period: current, peak, next_burst_by }) = self.current
         else {
             return false;
         };
@@ -121,7 +121,7 @@ impl QueueTrend {
         // Picks the earlier time with whose queue length to compare: a minute ago, but not within the first
         // half minute of the wait, in which a burst may still be arriving.
         let then = (now - LATE_AFTER).max(from + BURST_TIME);
-        if changed_at <= then && self.transferred_at > Some(then) {
+        if grown_at <= then && self.transferred_at > Some(then) {
             return false;
         }
         let periods = self.past.iter().chain([&current]);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_on_a_slow_link_excuses_only_a_constant_length() {
+    fn a_transfer_on_a_slow_link_excuses_only_a_queue_that_does_not_grow() {
         let is_behind = |end: u64, transfer_end: u64, length: fn(u64) -> u64| {
             let mut trend = QueueTrend::default();
             for second in 0..=end {
@@ -211,6 +211,7 @@ mod tests {
         };
 
         assert!((0..300).all(|end| !is_behind(end, 300, |second| 1 + 100 * second.min(10))));
+        assert!((0..380).all(|end| !is_behind(end, 400, |second| 3 - second / 127)));
         assert!(!is_behind(159, 100, |_| 2));
         assert!(is_behind(160, 100, |_| 2), "the link has carried nothing for a minute");
         assert!((60..300).all(|end| is_behind(end, 300, |second| 1 + second / 20)), "the queue grows");

@@ -505,7 +505,7 @@ impl Session {
         self.catch_up.is_awaited() && !self.takeovers.has_given_way
     }
 
-    /// When bytes last crossed a slow link to the broker.
+    /// When a slow transfer to or from the broker last made progress.
     pub fn last_slow_transfer(&self) -> Option<Instant> {
         self.liveness.last_slow_transfer()
     }

@@ -31,7 +31,7 @@ pub(super) struct Liveness {
     /// When the records in flight last made progress without finishing, which can go on for long on a slow
     /// link.
     moved_at: Option<Instant>,
-    /// When bytes last crossed a slow link. Unlike `moved_at`, it never changes on a fast one.
+    /// When a slow transfer last made progress. Unlike `moved_at`, it changes at most once a second.
     last_slow_transfer: Option<Instant>,
     /// Since when the session has had no connection on which it can publish.
     away_since: Option<Instant>,
