@@ -23,6 +23,7 @@ use crate::io::{Broadcast, WorkerInput};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const NOTE_LIFE: Duration = Duration::from_secs(1_000);
+const DEFAULT_CENTS: i64 = 7;
 
 /// The answers that continuations have got, each with the thread of its test.
 static ANSWERS: Mutex<Vec<(ThreadId, Answer<Found<Row>>)>> = Mutex::new(Vec::new());
@@ -46,7 +47,7 @@ struct Member {
 
 impl Default for Member {
     fn default() -> Self {
-        Self { cents: 7, note: None }
+        Self { cents: DEFAULT_CENTS, note: None }
     }
 }
 
@@ -191,6 +192,12 @@ struct ModelMember {
     has_visits: bool,
 }
 
+impl ModelMember {
+    fn exists(&self) -> bool {
+        self.cents.is_some() || self.note.is_some() || self.has_visits
+    }
+}
+
 impl Model {
     fn change(&mut self, bench: &mut Bench, draw: &mut Draw) {
         let number = draw.number("member", 0..=39);
@@ -209,7 +216,9 @@ impl Model {
         {
             "import" => {
                 operate(ObjectRequest::Import { values: [("cents".into(), Some(cents.to_string()))].into() });
-                member.cents = Some(cents);
+                // An existing object goes on following a default that the import only repeats.
+                let follows_default = member.exists() && member.cents.is_none() && cents == DEFAULT_CENTS;
+                member.cents = (!follows_default).then_some(cents);
             }
             "remove" => {
                 operate(ObjectRequest::Remove {});
@@ -231,12 +240,11 @@ impl Model {
     }
 
     fn list(&self, page: Page) -> Found<Row> {
-        let existing =
-            self.0.iter().filter(|(_, it)| it.cents.is_some() || it.note.is_some() || it.has_visits);
+        let existing = self.0.iter().filter(|(_, it)| it.exists());
         let mut rows: Vec<_> = existing
             .map(|(number, it)| Row {
                 id: number.to_string(),
-                cents: it.cents.unwrap_or(7),
+                cents: it.cents.unwrap_or(DEFAULT_CENTS),
                 note: it.note.clone(),
             })
             .filter(|row| row.cents >= page.least_cents)
