@@ -74,8 +74,9 @@ def test_the_simulator_finds_no_fault(length, options, seeds, short_seeds):
 
 
 @pytest.mark.kill
-def test_kills_at_full_length():
-    cargo_tests(f"FOGFUN_NIGHTLY=1 {SYSTEM} crashes::kill:: whichever_board_dies")
+@pytest.mark.parametrize("name", ["crashes::kill::", "whichever_board_dies"])
+def test_kills_at_full_length(name):
+    cargo_tests(f"FOGFUN_NIGHTLY=1 {SYSTEM} {name}")
 
 
 @pytest.mark.cuts
@@ -119,8 +120,9 @@ def test_two_elections_in_every_order(library_tests):
 
 @pytest.mark.growth
 @pytest.mark.hours
-def test_a_simulated_year_and_large_tables(library_tests):
-    cargo_tests(f"{library_tests} a_year_ends large_tables")
+@pytest.mark.parametrize("name", ["a_year_ends", "large_tables"])
+def test_a_simulated_year_and_large_tables(library_tests, name):
+    cargo_tests(f"{library_tests} {name}")
 
 
 @pytest.mark.growth
