@@ -224,6 +224,13 @@ impl RecoveredSession {
         self.session.incarnation
     }
 
+    /// The highest incarnation in any key. It exceeds the `Session` value's only if damage has hit that value.
+    pub(super) fn highest_incarnation(&self) -> u64 {
+        let of_records = self.accepted.keys().chain(self.outbox.keys()).map(|(incarnation, _)| *incarnation);
+        let of_progress = self.progress.keys().map(|(incarnation, _)| *incarnation);
+        of_records.chain(of_progress).fold(self.incarnation(), u64::max)
+    }
+
     pub(crate) fn client_id(&self) -> Option<&str> {
         self.session.location.as_ref().map(|location| location.client_id.as_str())
     }

@@ -54,7 +54,11 @@ impl SessionIdentity {
     /// Restores the session's identity at a start. `is_clean` means that the node has lost state that the
     /// broker has seen.
     pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
-        let mut value = recovered.session.clone();
+        // A new session with the number of an earlier one would also get the keys of its records.
+        let incarnation = recovered.highest_incarnation();
+        let is_clean = is_clean || incarnation != recovered.incarnation();
+
+        let mut value = SessionValue { incarnation, ..recovered.session.clone() };
         let location = SessionLocation::new(config);
         value.is_left |= value.left.iter().any(|left| left.is_same(&location));
         value.is_outdated |= is_clean || value.is_left;

@@ -467,6 +467,43 @@ fn a_clean_start_reuses_no_forgotten_number() {
     assert_eq!(again.session.status().accepted_unfinished, 3);
 }
 
+/// The log after damage that has taken only the `Session` value.
+fn without_session_value(mut bench: Bench) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    bench.log.retain(|(key, _)| !matches!(Key::decode(key), Some(Key::Session { .. })));
+    bench.log
+}
+
+#[test]
+fn an_ingress_that_has_lost_its_incarnation_does_not_reuse_it() {
+    let mut bench = listener();
+    bench.publish_in(7, Qos::ExactlyOnce, false, "x");
+    bench.commit();
+    let ingress = || ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
+
+    let mut repaired = Bench::recover(ingress(), SessionStart::Clean, without_session_value(bench));
+    repaired.ready(true);
+    repaired.publish_in(8, Qos::ExactlyOnce, false, "y");
+    repaired.commit();
+
+    let status = Bench::recover(ingress(), SessionStart::Resume, repaired.log).session.status();
+    assert_eq!((status.incarnation, status.accepted_unfinished), (2, 1));
+}
+
+#[test]
+fn an_egress_that_has_lost_its_incarnation_does_not_reuse_it() {
+    let mut bench = speaker();
+    bench.send(out(Qos::ExactlyOnce, "a"));
+    bench.commit();
+    let egress = egress(Protocol::V5, Qos::ExactlyOnce);
+
+    let mut repaired = Bench::recover(egress, SessionStart::Clean, without_session_value(bench));
+    repaired.ready(false);
+    repaired.commit();
+
+    assert_eq!(publishes(&repaired.said()), [(false, 1, "a".into())]);
+    assert_eq!(repaired.session.status().incarnation, 2);
+}
+
 #[test]
 fn a_clean_start_empties_what_the_broker_knows_of_an_egress() {
     let mut bench = speaker();
