@@ -18,7 +18,13 @@ fn what_once_failed_holds() {
     // The simulated broker dropped results in a run that plans no drops.
     assert!(SimulationCase::new(Workload::Counting, 6_508).run().is_ok());
     // A simulated board that was elected while it exited never ended, and virtual time stood still.
-    let mut case = SimulationCase::new(Workload::Hangs, 333);
-    case.boards = 3;
-    assert!(case.run().is_ok());
+    assert!(on_boards(3, Workload::Hangs, 333).run().is_ok());
+    // A simulated disk still hung when the faults had ended, and the stop that waited for it counted as late.
+    assert!(on_boards(3, Workload::Readings, 27).run().is_ok());
+    // A new leader had recovered many timers, and granted credit before it had evicted them.
+    assert!(on_boards(5, Workload::Bursts, 23).run().is_ok());
+}
+
+fn on_boards(boards: usize, workload: Workload, seed: u64) -> SimulationCase {
+    SimulationCase { boards, ..SimulationCase::new(workload, seed) }
 }

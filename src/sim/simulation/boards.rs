@@ -300,7 +300,11 @@ impl Simulation {
         let is_undisturbed = self.is_healing;
         let deadline = self.boards[board.0].runtime(self.now) + time;
         self.schedule_for(board, self.now, BoardEvent::Coordinator(CoordinatorInput::Stop { deadline }));
-        self.schedule_for(board, self.now + time + STOP_GRACE, BoardEvent::End { is_undisturbed });
+
+        // A disk that has begun to hang before the faults have ended may hang beyond the deadline.
+        let disk_answers_at = self.pipes.get(&PipeId::Store(board)).filter(|_| is_undisturbed);
+        let end = disk_answers_at.map_or(self.now + time, |at| (self.now + time).max(*at));
+        self.schedule_for(board, end + STOP_GRACE, BoardEvent::End { is_undisturbed });
     }
 
     /// Ends the process cleanly: bytes that it has written to its sockets still arrive.
