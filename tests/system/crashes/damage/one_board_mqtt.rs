@@ -7,7 +7,7 @@ use fogfun::value::key_group::KeyGroup;
 
 use super::books::{Books, results};
 use super::harm::{Hit, inflict};
-use super::{Moment, Outcome, campaign, stop, try_to_start};
+use super::{Moment, Outcome, campaign, has_ended, stop, try_to_start};
 use crate::support::node::{Node, WAIT_MAX, example};
 use crate::support::wait_until;
 use crate::support::worn::{IDS, files_in, is_group_listed, is_listed};
@@ -40,7 +40,10 @@ fn case(random: &mut Rng) -> Option<Outcome> {
     assert!(output.status.success(), "{said}");
     node.start();
     let count = books.subscriber.count();
-    wait_until("results come again", WAIT_MAX, || count + 10 < books.subscriber.count());
+    wait_until("results come again", WAIT_MAX, || {
+        assert!(!has_ended(&mut node), "{said}\n{}", node.log_tail());
+        count + 10 < books.subscriber.count()
+    });
     let mut sent = traffic.end();
     sent.send(0..IDS, 10_000);
     let mut missing = Vec::new();

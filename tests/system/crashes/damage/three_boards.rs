@@ -57,7 +57,7 @@ fn case(random: &mut Rng) -> Option<Repair> {
     }
     if victim != leader && !has_ended(board) {
         // The damaged board may now take over, and has no state in memory.
-        boards[leader].stop();
+        stop_leader(&mut boards[leader]);
         boards[leader].start();
     }
     traffic.go_on(4, &mut boards[victim]);
@@ -80,6 +80,13 @@ fn case(random: &mut Rng) -> Option<Repair> {
     }
     let has_copied = boards[victim].log().contains("has copied another board's state");
     Some(if has_copied { repair.max(Repair::CopyByItself) } else { repair })
+}
+
+/// The damage may end the other board meanwhile. The leader then waits for its return before it gives up.
+fn stop_leader(leader: &mut Node) {
+    leader.set_wait_max(STOP_DELAY_MAX + WAIT_MAX);
+    leader.stop();
+    leader.set_wait_max(WAIT_MAX);
 }
 
 /// Waits until all boards say that all is well.
@@ -117,3 +124,5 @@ fn heal(boards: &mut [Node], victim: usize) -> Repair {
 
 /// After this many starts in vain, the operator reads the board's last words.
 const STARTS_MAX: u32 = 3;
+/// How long a board that is asked to stop waits until the others can continue without it.
+const STOP_DELAY_MAX: Duration = Duration::from_secs(50);
