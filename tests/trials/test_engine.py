@@ -7,8 +7,9 @@ import subprocess
 import pytest
 from runner.shell import bash
 
+SYSTEM_AT_ONCE = "cargo test --locked --profile trials --test system --"
 # Long runs load the machine, so they take turns.
-SYSTEM = "cargo test --locked --profile trials --test system -- --nocapture --test-threads=1"
+SYSTEM = f"{SYSTEM_AT_ONCE} --nocapture --test-threads=1"
 ALL_TESTS = "cargo test --locked --profile trials; tests/run-slow"
 READERS = [
     "epoch_log",
@@ -144,7 +145,7 @@ def test_all_four_sdks():
 
 @pytest.mark.without_frames
 def test_functions_without_frames():
-    cargo_tests(f"FOGFUN_FRAMES=off {SYSTEM} functions::")
+    cargo_tests(f"FOGFUN_FRAMES=off {SYSTEM_AT_ONCE} functions::")
 
 
 @pytest.mark.rides
