@@ -29,9 +29,18 @@ pub fn is_there<T>(what: &str, fetched: Result<T, String>) -> Option<T> {
 /// Returns a Python interpreter with StateFun's SDK. A download that fails is not repeated for other tests.
 pub fn python_sdk() -> Result<PathBuf, String> {
     static FETCHED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    FETCHED.get_or_init(fetch_python_sdk).clone()
+}
+
+fn fetch_python_sdk() -> Result<PathBuf, String> {
     // The SDK asks for a protobuf below 4.
     let packages = ["apache-flink-statefun==3.3.0", "protobuf==3.20.3"];
-    FETCHED.get_or_init(|| with_packages("sdk-python", "statefun", &packages)).clone()
+    let python = with_packages("sdk-python", "statefun", &packages)?;
+
+    // The tests' Pythons write no bytecode, and would each spend half of their start on compiling the package.
+    let package = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python/fogfun");
+    let _only_slower_if_it_fails = ran(Command::new(&python).args(["-m", "compileall", "-q", package]));
+    Ok(python)
 }
 
 /// Returns a `node_modules` directory with StateFun's SDK.
