@@ -124,7 +124,7 @@ impl InboundHandshakes {
                 if of == incarnation {
                     // Mark the entry as done, so that its number is not reused. Otherwise one log frame could
                     // both delete this entry and store a new one under the same key.
-                    progress.advance(number, HandshakeStage::Done);
+                    progress.finish_below(number + 1);
                 }
             } else if progress.mark(number) == HandshakeStage::Done {
                 if !finished.recover(number, &value) {

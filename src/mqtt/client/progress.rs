@@ -78,6 +78,14 @@ impl HandshakeProgress {
         }
     }
 
+    /// Marks all entries below `number` as done. After damage, that may be billions.
+    pub(super) fn finish_below(&mut self, number: u64) {
+        while self.first < number && !self.marks.is_empty() {
+            self.advance(self.first, HandshakeStage::Done);
+        }
+        self.first = self.first.max(number);
+    }
+
     pub(super) fn note_expired(&mut self, number: u64) {
         self.expired.insert(number);
     }

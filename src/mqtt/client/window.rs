@@ -56,9 +56,10 @@ impl<T: Default> HandshakeWindow<T> {
     /// Recovers a window. `stored` has all stored entries that `progress` does not mark as done.
     pub(super) fn recover(
         direction: Direction,
-        progress: HandshakeProgress,
+        mut progress: HandshakeProgress,
         mut stored: BTreeMap<u64, T>,
     ) -> Self {
+        progress.finish_below(stored.first_key_value().map_or(0, |(number, _)| *number));
         let end = stored.last_key_value().map_or(0, |(number, _)| number + 1).max(progress.end());
         let queue = DurableQueue::new(direction, progress.first());
         let recorder = ProgressRecorder::new(direction, progress);

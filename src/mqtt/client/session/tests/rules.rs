@@ -505,6 +505,39 @@ fn an_egress_that_has_lost_its_incarnation_does_not_reuse_it() {
 }
 
 #[test]
+fn a_session_that_has_lost_its_progress_does_not_go_through_all_earlier_numbers() {
+    let number = 1 << 60;
+    let renumbered = |bench: Bench| {
+        let entries = bench.log.into_iter().filter_map(|(key, value)| match Key::decode(&key)? {
+            Key::Accepted { id, incarnation, .. } => {
+                Some((Key::Accepted { id, incarnation, number }.to_vec(), value))
+            }
+            Key::Outbox { id, incarnation, .. } => {
+                Some((Key::Outbox { id, incarnation, number }.to_vec(), value))
+            }
+            _ => None,
+        });
+        entries.collect()
+    };
+
+    let mut bench = listener();
+    bench.publish_in(7, Qos::ExactlyOnce, false, "x");
+    bench.commit();
+    let ingress = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
+    let repaired = Bench::recover(ingress, SessionStart::Clean, renumbered(bench));
+    assert_eq!(repaired.session.status().accepted_unfinished, 0);
+
+    let mut bench = speaker();
+    bench.send(out(Qos::ExactlyOnce, "a"));
+    bench.commit();
+    let egress = egress(Protocol::V5, Qos::ExactlyOnce);
+    let mut repaired = Bench::recover(egress, SessionStart::Clean, renumbered(bench));
+    repaired.ready(false);
+    repaired.commit();
+    assert_eq!(publishes(&repaired.said()), [(false, 1, "a".into())]);
+}
+
+#[test]
 fn a_clean_start_empties_what_the_broker_knows_of_an_egress() {
     let mut bench = speaker();
     bench.send(out(Qos::ExactlyOnce, "a"));
