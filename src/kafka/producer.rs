@@ -133,6 +133,8 @@ impl Producer {
                         continue;
                     };
                     let StoredBatch { topic, producer, epoch, sequence, floor, numbers } = batch;
+                    // After damage, the batch may name records that are lost.
+                    self.next = numbers.iter().map(|number| number + 1).fold(self.next, u64::max);
                     let own =
                         numbers.iter().filter_map(|number| records.remove(number)).map(|it| it.1).collect();
                     let lane =
@@ -581,8 +583,7 @@ mod tests {
     use super::*;
     use crate::config::{ClusterConfig, KafkaConfig, Role};
 
-    #[test]
-    fn a_deleted_topic_is_forgotten_unless_the_module_names_it_or_results_wait() {
+    fn producer(stored: StoredEntries) -> Producer {
         let egress =
             EgressConfig { topic: Some("named".into()), format: PayloadFormat::Raw, batch_bytes_max: 1 };
         let name = TypeName::from_static("a/out");
@@ -590,8 +591,24 @@ mod tests {
         let cluster =
             ClusterConfig { bootstrap: Vec::new(), client_id: String::new(), tls: None, login: None };
         let config = KafkaConfig { name: name.clone(), cluster, role: Role::Egress(egress.clone()) };
-        let mut producer =
-            Producer::new(now, name, egress, Brokers::new(now, Arc::new(config), 1, 0), Vec::new());
+        Producer::new(now, name, egress, Brokers::new(now, Arc::new(config), 1, 0), stored)
+    }
+
+    #[test]
+    fn a_new_record_does_not_join_a_stored_batch_that_has_lost_its_records() {
+        let batch =
+            StoredBatch { topic: "t", producer: 1, epoch: 2, sequence: 3, floor: 4, numbers: vec![5, 6] };
+        let key = partition_key("a/out", &TopicPartition { topic: "t".into(), partition: 0 });
+
+        let producer = producer(vec![(key.to_vec(), minicbor::to_vec(batch).unwrap())]);
+
+        assert_eq!(producer.next, 7);
+    }
+
+    #[test]
+    fn a_deleted_topic_is_forgotten_unless_the_module_names_it_or_results_wait() {
+        let now = Instant::MIN;
+        let mut producer = producer(Vec::new());
         producer.unsorted.insert("waiting".into(), VecDeque::new());
         for topic in ["idle", "named", "waiting"] {
             producer.brokers.topics.entry(topic.into()).or_default().error = code::UNKNOWN_TOPIC;
