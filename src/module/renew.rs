@@ -29,9 +29,9 @@ pub fn renew(
     for group in groups {
         let key = Key::Counter { group }.to_vec();
         reader.get(&key, &mut value)?;
-        let next = decode_counter(&value).unwrap_or_default() + ahead;
+        let next = decode_counter(&value).map_or_else(|| highest_number(reader, group), Ok)?;
         value.clear();
-        encode_counter(next, &mut value);
+        encode_counter(next + ahead, &mut value);
         encode_record(&mut records, &key, Some(&value));
 
         let key = PHASE_KEY.to_vec();
@@ -58,6 +58,63 @@ pub fn renew(
     BaseChunk { records, next_key: Vec::new() }.put(base, None)
 }
 
+/// The highest number that the group's counter has given to a key that is still stored. It stands in for a
+/// counter that damage has taken, because new messages must sort after the waiting ones.
+fn highest_number(reader: &impl BaseRead, group: KeyGroup) -> Result<u64, BaseError> {
+    use KeyKind::*;
+
+    let mut highest = 0;
+    for kind in [Mailbox, Unsent, Delayed, AsyncOperation, DeadLetter] {
+        reader.visit_prefix(&kind_prefix(group, kind), &mut |key, _| {
+            if let Some(
+                Key::Mailbox { arrival: number, .. }
+                | Key::Unsent { number, .. }
+                | Key::Delayed { number, .. }
+                | Key::AsyncOperation { number, .. }
+                | Key::DeadLetter { number, .. },
+            ) = Key::decode(key)
+            {
+                highest = highest.max(number);
+            }
+        })?;
+    }
+    Ok(highest)
+}
+
 /// A restore advances the message ids into one of this many ranges, at random, so that two restores rarely
 /// reuse the same ids.
 const RESTORES: u32 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use fogfun_store::fake::base::SimBase;
+    use fogfun_store::fake::disk::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_lost_counter_continues_above_the_numbers_that_are_left() {
+        let id = "attic";
+        let function_type = "a/room";
+        let group = KeyGroup::from_id(id);
+        let number = 7 << 40;
+
+        for left in [
+            Key::Mailbox { id, function_type, arrival: number },
+            Key::Unsent { group, number },
+            Key::Delayed { due_ms: 1, id, function_type, number },
+            Key::AsyncOperation { id, function_type, number },
+            Key::DeadLetter { id, function_type, number },
+        ] {
+            let mut base = SimBase::new(&SimDisk::default());
+            let key = left.to_vec();
+            base.apply(&mut std::iter::once((&key[..], Some(&b"x"[..]))), None).unwrap();
+
+            let reader = base.clone();
+            renew(&mut base, &reader, std::iter::once(group), 0).unwrap();
+
+            let counter = decode_counter(&base.values()[&Key::Counter { group }.to_vec()]);
+            assert_eq!(counter, Some(number + (1 << 32)), "{left:?}");
+        }
+    }
+}
