@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
+use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{WAIT_MAX, example};
+use crate::support::wire::Version;
 use crate::support::worn::{BLOCK_BYTES, IDS, Worn, is_listed, key, places};
 use crate::support::{segments, wait_until};
 
@@ -62,6 +64,33 @@ fn a_base_without_headers_or_without_any_byte_is_rebuilt() {
         assert!(worn.visit([7], 10)[0].is_some());
         worn.node.stop();
     }
+}
+
+#[test]
+fn a_repair_also_ends_the_sessions_that_are_only_in_the_log() {
+    let (mut worn, _) = Worn::after(1);
+    let port = free_port();
+    let module = std::fs::read_to_string(worn.node.module_path()).unwrap();
+    let listener = format!("spec: {{address: 127.0.0.1, port: {port}, anonymous: true}}");
+    worn.node.set_module(&format!("{module}---\nkind: fogfun.mqtt.v1/listener\n{listener}\n"));
+    let has_session = || {
+        let mut is_present = None;
+        wait_until("the listener answers", WAIT_MAX, || {
+            is_present = Connection::session(port, Version::Mqtt5, "device", false, 10).ok().map(|it| it.1);
+            is_present.is_some()
+        });
+        is_present == Some(true)
+    };
+    worn.node.start();
+    assert!(!has_session());
+    assert!(has_session());
+    worn.node.stop();
+
+    worn.change_base(Vec::clear);
+    accept(&worn, 1);
+
+    worn.node.start();
+    assert!(!has_session(), "the device would not subscribe again\n{}", worn.node.log_tail());
 }
 
 #[test]
