@@ -17,6 +17,8 @@ fn what_once_failed_holds() {
     assert!(SimulationCase::new(Workload::Counting, 1_589).run().is_ok());
     // The simulated broker dropped results in a run that plans no drops.
     assert!(SimulationCase::new(Workload::Counting, 6_508).run().is_ok());
+    // A worker overdrew its account, although the next fold would have made room.
+    assert!(SimulationCase::new(Workload::Bursts, 416).run().is_ok());
     // A simulated board that was elected while it exited never ended, and virtual time stood still.
     assert!(on_boards(3, Workload::Hangs, 333).run().is_ok());
     // A simulated disk still hung when the faults had ended, and the stop that waited for it counted as late.

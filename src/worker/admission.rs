@@ -21,6 +21,7 @@ use fogfun_core::admin::Counter;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::epoch::Epoch;
 use fogfun_core::value::Address;
 
 use super::channels::WorkerChannels;
@@ -39,8 +40,10 @@ pub(super) struct AdmissionControl {
     /// Consumed messages that have not yet been exchanged for a timer. While too many ids have waiting
     /// messages, each `CONSUMED_PER_TIMER` of them let one due timer fire.
     consumed: u32,
-    /// The number of consecutive evictions after which there was still too little memory to run any address.
-    vain_evictions: u32,
+    /// The number of consecutive folds whose eviction has left too little memory to run any address.
+    vain_folds: u32,
+    /// The epoch of the last such fold.
+    vainly_folded: Epoch,
     /// The memory of ids with waiting messages that is exempt from the memory limit, so that a stuck worker
     /// can run them. The value only decreases, until the worker is stuck again.
     overdraft_bytes: usize,
@@ -49,7 +52,7 @@ pub(super) struct AdmissionControl {
 impl AdmissionControl {
     pub(super) fn on_applied(&mut self, index: InstanceIndex, messages: u32) {
         self.turn.take_if(|turn| *turn == index);
-        self.vain_evictions = 0;
+        self.vain_folds = 0;
         self.consumed = self.consumed.saturating_add(messages).min(CONSUMED_MAX);
     }
 
@@ -148,10 +151,16 @@ impl<B: BaseRead, N: InvocationMonitor> Worker<B, N> {
         if !lacks_room || self.is_finishing_work() {
             return;
         }
-        self.admission.vain_evictions += 1;
+
+        // Only a fold lets an eviction free more than the last one.
+        let folded = self.epochs.folded();
+        if std::mem::replace(&mut self.admission.vainly_folded, folded) != folded {
+            self.admission.vain_folds += 1;
+        }
+
         // Further evictions cannot help once all changes are committed and folded into the LMDB base.
         let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
-        if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
+        if is_final || self.admission.vain_folds >= VAIN_FOLDS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
             let wanted = (self.memory_used() + awaited_bytes)
                 .saturating_sub(self.account.stage(MemoryWatermark::CloseIntake));
@@ -214,7 +223,7 @@ fn may_be_idle(address: &Address, instances: &Instances) -> bool {
 const CONSUMED_PER_TIMER: u32 = 2;
 /// Caps the count of consumed messages, so that at most eight timers are admitted at once.
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
-/// After this many evictions in a row that free too little, the worker exceeds its memory limit even if
+/// After this many folds in a row that free too little, the worker exceeds its memory limit even if
 /// changes are still uncommitted or unfolded, because writes may never cease (chosen: two folds cover every
 /// earlier call).
-const VAIN_EVICTIONS_MAX: u32 = 3;
+const VAIN_FOLDS_MAX: u32 = 3;
