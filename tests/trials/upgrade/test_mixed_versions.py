@@ -326,6 +326,7 @@ class Board(Node):
 
     def log_position(self) -> tuple[int, int]:
         """Returns the board's term, and the index of its last entry."""
-        cluster = self.cluster_status()
+        # A board that is deposed starts again, and does not answer meanwhile.
+        cluster = until(f"{self.name} answers", self.cluster_status)
         [own] = [board for board in cluster["boards"] if board["name"] == "this board"]
         return cluster["term"], own["synced"]
