@@ -37,7 +37,7 @@ fn fetch_python_sdk() -> Result<PathBuf, String> {
     let packages = ["apache-flink-statefun==3.3.0", "protobuf==3.20.3"];
     let python = with_packages("sdk-python", "statefun", &packages)?;
 
-    // The tests' Pythons write no bytecode, and would each spend half of their start on compiling the package.
+    // The tests' Pythons write no bytecode, and would spend half of each start on compiling the package.
     let package = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python/fogfun");
     let _only_slower_if_it_fails = ran(Command::new(&python).args(["-m", "compileall", "-q", package]));
     Ok(python)

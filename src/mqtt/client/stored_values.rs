@@ -224,7 +224,7 @@ impl RecoveredSession {
         self.session.incarnation
     }
 
-    /// The highest incarnation in any key. It exceeds the `Session` value's only if damage has hit that value.
+    /// The highest incarnation in any key. Only after damage can it exceed that of the `Session` value.
     pub(super) fn highest_incarnation(&self) -> u64 {
         let of_records = self.accepted.keys().chain(self.outbox.keys()).map(|(incarnation, _)| *incarnation);
         let of_progress = self.progress.keys().map(|(incarnation, _)| *incarnation);
