@@ -146,10 +146,11 @@ fn a_birth_message_announces_every_topic_again_without_a_record() {
 fn a_round_goes_on_after_a_crash_and_ends() {
     let mut bench = with_topics(6);
     assert_eq!(pages(&mut bench, birth), [4]);
+    bench.sync_entries();
     for expected in [[2, 0], [0, 0]] {
         bench.restart(1);
         assert_eq!(pages(&mut bench, |_| ()), [0, 0], "the broker is away");
-        assert_eq!(pages(&mut bench, Bench::connect_egress), expected);
+        assert_eq!(pages(&mut bench, Bench::resume_egress), expected);
     }
 }
 
@@ -178,11 +179,11 @@ fn a_changed_topic_withdraws_each_old_entity_once_through_a_crash() {
     let mut bench = with_topics(6);
     bench.show_entities_on("new/{caller.id}", vec![sensor(None)]);
     assert_eq!(pages(&mut bench, Bench::connect_egress), [4]);
+    bench.sync_entries();
     for expected in [[0, 2, 0], [0, 0, 0]] {
         bench.restart(1);
-        // The bench stores no session entries. This commit moves the outbox out of the forgotten incarnation.
         assert_eq!(pages(&mut bench, |_| ()), [0], "the broker is away");
-        assert_eq!(pages(&mut bench, Bench::connect_egress), expected);
+        assert_eq!(pages(&mut bench, Bench::resume_egress), expected);
     }
 }
 

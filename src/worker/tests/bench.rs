@@ -293,10 +293,19 @@ impl Bench {
 
     /// Connects the egress to a broker that acknowledges no record.
     pub(super) fn connect_egress(&mut self) {
+        self.accept_egress(false);
+    }
+
+    /// Connects the egress to such a broker that has kept its session.
+    pub(super) fn resume_egress(&mut self) {
+        self.accept_egress(true);
+    }
+
+    fn accept_egress(&mut self, session_present: bool) {
         let worker = self.placement().owner_of(OUT.as_str()).0;
         let connector = ConnectorIndex(self.application.egress(&OUT).unwrap());
         let connection = ConnectionNumber(1);
-        let bytes = Bytes::from_static(&[0x20, 3, 0, 0, 0]);
+        let bytes = Bytes::from(vec![0x20, 3, u8::from(session_present), 0, 0]);
         for input in
             [ConnectorInput::Connected { connection }, ConnectorInput::Received { connection, bytes }]
         {
