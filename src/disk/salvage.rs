@@ -80,14 +80,14 @@ impl Salvage {
     }
 
     /// The key groups that are not proven to be intact.
-    pub fn doubtful_groups(&self) -> impl Iterator<Item = u16> {
-        (0..KEY_GROUPS).filter(|group| !self.plan.is_proven(*group))
+    pub fn doubtful_groups(&self) -> impl Iterator<Item = KeyGroup> {
+        KeyGroup::all().filter(|group| !self.plan.is_proven(group.number()))
     }
 
     /// Describes the loss: a line for each cause, with its key groups. Empty if the repair loses nothing.
     pub fn losses(&self) -> Vec<String> {
         let mut damage = KnownDamage::default();
-        for group in self.doubtful_groups().filter_map(KeyGroup::from_number) {
+        for group in self.doubtful_groups() {
             match self.loss_of(group.number()) {
                 // Skip this key group's line: `ALL_DOUBTFUL` already says that any entry of any group may be
                 // lost.

@@ -90,7 +90,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
         survey(data, &mut disk).map_err(|error| failed(error.into()))?;
 
     let without_log = || AcceptError::LogOfMemberLost(data.to_owned());
-    let mut outdated: Vec<KeyGroup> = salvage.iter().flat_map(doubtful_groups).collect();
+    let mut outdated: Vec<KeyGroup> = salvage.iter().flat_map(Salvage::doubtful_groups).collect();
     let rebuilt = match (salvage, boards) {
         (_, DeploymentKind::Several) if is_log_lost => return Err(without_log()),
         (None, _) => None,
@@ -195,13 +195,9 @@ fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), Sa
     losses.iter().try_for_each(|line| writeln!(list, "{line}"))?;
     salvage.copy(&mut base, &mut list)?;
     list.into_inner().map_err(io::Error::from)?.sync_all()?;
-    renew(&mut base, &reader, doubtful_groups(salvage), u32::from_le_bytes(files::random()?))?;
+    renew(&mut base, &reader, salvage.doubtful_groups(), u32::from_le_bytes(files::random()?))?;
     // LMDB keeps its last two commits, so two empty commits make sure that both contain all the data.
     Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.position())))?)
-}
-
-fn doubtful_groups(salvage: &Salvage) -> impl Iterator<Item = KeyGroup> {
-    salvage.doubtful_groups().filter_map(KeyGroup::from_number)
 }
 
 /// Creates a directory with this name, or with a number appended. The name contains the time, which may

@@ -101,7 +101,7 @@ impl History {
         salvage.copy(&mut base, &mut list).unwrap();
         base.apply(&mut std::iter::empty(), Some(salvage.position())).unwrap();
         let values = replayed(disk, base.clone(), base.values());
-        let doubtful: Vec<u16> = salvage.doubtful_groups().collect();
+        let doubtful: Vec<u16> = salvage.doubtful_groups().map(KeyGroup::number).collect();
         let keys: BTreeSet<_> = self.model.keys().chain(values.keys()).collect();
         let wrong: Vec<_> = keys.into_iter().filter(|key| values.get(*key) != self.model.get(*key)).collect();
         assert!(wrong.iter().all(|key| doubtful.contains(&group_number(key))), "{:?}", salvage.losses());
