@@ -302,8 +302,10 @@ impl Simulation {
         self.schedule_for(board, self.now, BoardEvent::Coordinator(CoordinatorInput::Stop { deadline }));
 
         // A disk that has begun to hang before the faults have ended may hang beyond the deadline.
-        let disk_answers_at = self.pipes.get(&PipeId::Store(board)).filter(|_| is_undisturbed);
-        let end = disk_answers_at.map_or(self.now + time, |at| (self.now + time).max(*at));
+        let mut end = self.now + time;
+        if is_undisturbed && let Some(disk_answers_at) = self.pipes.get(&PipeId::Store(board)) {
+            end = end.max(*disk_answers_at);
+        }
         self.schedule_for(board, end + STOP_GRACE, BoardEvent::End { is_undisturbed });
     }
 
